@@ -134,6 +134,9 @@ pub struct Replica {
     pub(crate) is_reluctant: bool,
     /// Whether the log begins after an initial snapshot. See [`Replica::begin_with_snapshot`].
     pub(crate) begins_with_snapshot: bool,
+    /// Whether the current term was adopted with [`Replica::adopt_snapshot_term`]. The group has no leader in that
+    /// term, because its first election begins a later one.
+    pub(crate) is_in_first_snapshot_term: bool,
     /// Ticks since this replica started, saturating.
     pub(crate) age_ticks: u32,
     /// The length of the *silent start*, the period after startup in which this replica does not vote, unless it is the
@@ -254,6 +257,7 @@ impl Replica {
             wants_checkpoint: false,
             is_reluctant: false,
             begins_with_snapshot: false,
+            is_in_first_snapshot_term: false,
             last_read_request: 0,
             memory,
             reported: (Role::Follower, hard_state.term, None),

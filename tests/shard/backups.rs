@@ -8,7 +8,10 @@ use crate::replacing;
 use crate::shelf::{LARGE_BYTES, Shelves, view};
 use crate::world::World;
 use margay_engine::codes::Code;
-use margay_engine::limits::{BACKUP_CHUNKS_IN_FLIGHT_MAX, BACKUP_PIN_TIMEOUT_NS, BACKUP_PINS_MAX};
+use margay_engine::limits::{
+    BACKUP_CHUNKS_IN_FLIGHT_MAX, BACKUP_PIN_TIMEOUT_NS, BACKUP_PINS_MAX,
+    STATE_CONFIRMATION_TIMEOUT_NS, TICK_NS,
+};
 use margay_engine::storage::record;
 use margay_machine::{CommandView, Outline, Stream, era_of};
 use margay_simulation::disk_fault::{CrashLoss, FaultPlan};
@@ -499,6 +502,30 @@ fn a_group_serves_nobody_until_a_quorum_has_its_state_and_it_is_opened() {
     open(&mut shelves.world);
     shelves.demand_whole();
     assert_eq!(reasons(&mut shelves.world, 0), [0; 0]);
+}
+
+/// The time is simulated. One step is a tick.
+#[test]
+fn a_restored_member_is_elected_and_passes_its_state_on_without_waiting_for_timeouts() {
+    let (_, saved) = saved_shelves();
+    let world = &mut saved.new_cluster(3);
+    // Let the silent start of the new replicas pass.
+    world.steps(100);
+    send(world, 0, &saved.actions());
+    world.until("it has the state", |world| {
+        (!view(world, 0).replica.lacks_first_snapshot()).then_some(())
+    });
+    let installed_ns = world.now_ns;
+    world.until("it leads", |world| leader_of(world, GROUP));
+    let elected_ns = world.now_ns;
+    let election_ticks = (elected_ns - installed_ns) / TICK_NS;
+    assert!(election_ticks < 20, "{election_ticks}");
+    await_stage(world, 0, &RestoreAction::Look, &RestoreStage::Ready);
+    let replication_ns = world.now_ns - elected_ns;
+    assert!(
+        replication_ns < STATE_CONFIRMATION_TIMEOUT_NS,
+        "{replication_ns}"
+    );
 }
 
 /// The power fails at each operation of the disk, and the same steps are repeated.

@@ -53,6 +53,7 @@ impl Replica {
     /// The snapshot comes from outside the group, so no leader has announced its term.
     pub fn adopt_snapshot_term(&mut self, at: Position, effects: &mut Vec<Effect>) {
         self.learn_term(at.term, effects);
+        self.is_in_first_snapshot_term = self.hard_state.term == at.term;
         self.finish_input(effects);
     }
 
@@ -126,6 +127,10 @@ impl Replica {
             panic!("a state is installed in the middle of an election")
         };
         follower.proven = follower.proven.max(at.index);
+        if self.is_in_first_snapshot_term {
+            // Switch to the short timeouts of `election_timeout_range`.
+            self.restart_election_timer();
+        }
         self.finish_input(effects);
         let (commit, last) = (self.commit_index, self.log.last_index());
         assert!(

@@ -378,11 +378,17 @@ impl Replica {
     /// Special ranges apply before the first term of a group that has a preferred leader. That replica uses short
     /// timeouts, to retry often until the other voters have finished their silent start. The other voters use long
     /// timeouts, so that they do not campaign first.
+    ///
+    /// A replica that has installed the group's initial snapshot from outside uses the short timeouts too. The voters
+    /// that lack the snapshot cannot campaign, so there is no reason to wait for them.
     fn election_timeout_range(&self) -> (u32, u32) {
         let min = self.options.election_ticks_min.number();
         let max = self.options.election_ticks_max.number();
         let retry = self.options.round_trip_ticks();
         match self.preferred {
+            _ if self.is_in_first_snapshot_term && !self.lacks_first_snapshot() => {
+                (retry, 2 * retry)
+            }
             Some(preferred) if self.hard_state.term == Term::ZERO => {
                 if preferred == self.number {
                     (retry, 2 * retry)

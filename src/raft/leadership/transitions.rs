@@ -57,7 +57,7 @@ impl Replica {
         let next = RoleState::Follower(Follower::new(self.commit_index));
         let previous = mem::replace(&mut self.role, next);
         // If the replica was already a follower, its election timer keeps running, because a greater term alone is no
-        // reason to wait longer for a leader. Only leaving term 0 may restart the timer (see `enter_term`).
+        // reason to wait longer for a leader. Only a special timeout is redrawn (see `enter_term`).
         if !was_follower {
             self.restart_election_timer();
         }
@@ -178,12 +178,13 @@ impl Replica {
             "term {} -> {term}",
             self.hard_state.term
         );
-        let had_special_timeout = self.hard_state.term == Term::ZERO && self.preferred.is_some();
+        let had_special_timeout = mem::take(&mut self.is_in_first_snapshot_term)
+            || (self.hard_state.term == Term::ZERO && self.preferred.is_some());
         self.hard_state.term = term;
         self.hard_state.voted_for = voted_for;
         self.held.clear();
-        // In term 0, the voters have special election timeouts that give the preferred leader a head start. Draw a
-        // normal timeout now, or the first failover would take several times as long.
+        // Before a group's first election, its voters may have special timeouts (see `election_timeout_range`). Draw a
+        // normal timeout now. A long one would delay the first failover, and a short one would expire under a leader.
         if had_special_timeout {
             self.restart_election_timer();
         }

@@ -192,12 +192,10 @@ impl Leader<'_> {
         let Some((at, since_ns)) = stream.map(|stream| (stream.at.index, stream.begun_ns)) else {
             return;
         };
-        if !self.confirm_checkpoint(
-            context,
-            to,
-            at,
-            now_ns - since_ns > STATE_CONFIRMATION_TIMEOUT_NS,
-        ) {
+        // In a group that a restore has not opened yet, the other voters have no state with which they could confirm.
+        let is_overdue =
+            now_ns - since_ns > STATE_CONFIRMATION_TIMEOUT_NS || self.machine.host.is_closed();
+        if !self.confirm_checkpoint(context, to, at, is_overdue) {
             return;
         }
         let Some(stream) = self.stream_to(to) else {

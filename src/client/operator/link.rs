@@ -117,8 +117,8 @@ impl Link {
         outcomes.pop().expect("one response was awaited")
     }
 
-    /// Sends all `frames`, which are the encoded forms of `questions` with consecutive ids from `REQUEST_ID`. Then waits
-    /// for all responses, and returns them in the order of the requests. Fails if no data moves for `timeout`.
+    /// Sends all `frames`, which are the encoded forms of `questions` with consecutive ids from `REQUEST_ID`. Then
+    /// waits for all responses, and returns them in the order of the requests. Fails if no data moves for `timeout`.
     pub(super) fn ask_batch<Q: Question>(
         &mut self,
         questions: &[Q],

@@ -13,6 +13,7 @@ use margay_engine::limits::CHECKPOINT_CHUNK_BYTES;
 use margay_types::{GroupId, NodeId};
 use margay_wire::Refusal;
 use margay_wire::admin::backup::{Blob, RestoreAction, RestoreStage, RestoreStep};
+use std::sync::PoisonError;
 use std::time::Duration;
 use xxhash_rust::xxh3::Xxh3;
 
@@ -26,9 +27,6 @@ const REPLICATION_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The lowest expected speed at which members replicate a state among themselves, in bytes per second.
 const REPLICATION_RATE_MIN: u64 = 2 << 20;
-
-/// The first pause between two polls of the members. It is about the time that a commit takes, and doubles up to `PAUSE`.
-const POLL_PAUSE_MIN: Duration = Duration::from_millis(1);
 
 /// The progress of a group's restore, in ascending order. It is a coarser form of the `RestoreStage` that a member
 /// reports.
@@ -90,7 +88,14 @@ impl GroupRestore<'_, '_> {
             .map_or(FillStage::Nothing, |(fill_stage, _)| fill_stage)
     }
 
-    /// Performs the missing steps, and waits until the group has reached the stage `goal`.
+    /// Asks the member on `node` to open the group, and does not wait until that is committed. The answer is ignored,
+    /// because `advance_to` checks whether the group has opened, and asks again if necessary.
+    pub(super) fn request_open(&self, node: NodeId) {
+        let _ = self.ask(node, RestoreAction::Open);
+    }
+
+    /// Performs the missing steps, and waits until the group has reached the stage `goal`. Returns the node of a member
+    /// that has reported that stage. If `likely_node` reports it at once, the other members are not polled.
     ///
     /// The wait has two deadlines, and each attempt to send the state resets both. `stall_deadline` expires if the
     /// polls keep finding an obstacle for `--timeout`. `replication_deadline` limits the wait even without an obstacle.
@@ -98,8 +103,16 @@ impl GroupRestore<'_, '_> {
     pub(super) fn advance_to(
         &mut self,
         goal: FillStage,
+        likely_node: Option<NodeId>,
         concurrent_bytes: u64,
-    ) -> Result<(), Failure> {
+    ) -> Result<NodeId, Failure> {
+        self.pacer.add_progress(0)?;
+        if let Some(node) = likely_node
+            && let Ok(stage) = self.ask(node, RestoreAction::Look)
+            && FillStage::of(&stage) >= goal
+        {
+            return Ok(node);
+        }
         let timeout = self.nodes.globals.timeout();
         let replication_timeout = timeout
             + REPLICATION_TIMEOUT
@@ -108,20 +121,20 @@ impl GroupRestore<'_, '_> {
             Deadline::after(timeout),
             Deadline::after(replication_timeout),
         );
-        let (mut tried, mut retry_reason, mut pause) = (Vec::new(), None, POLL_PAUSE_MIN);
+        let (mut tried, mut retry_reason, mut pause) = (Vec::new(), None, SHORT_PAUSE);
         loop {
             let MemberPoll { chosen, obstacle } = self.poll_members(&tried);
             match chosen {
-                Some((fill_stage, _)) if fill_stage >= goal => return Ok(()),
-                // The answer is ignored, because the next poll shows whether the group has opened.
-                Some((FillStage::Ready, leader)) => drop(self.ask(leader, RestoreAction::Open)),
+                Some((fill_stage, node)) if fill_stage >= goal => return Ok(node),
+                Some((FillStage::Ready, leader)) => self.request_open(leader),
                 Some((FillStage::Nothing | FillStage::Begun, _)) if tried.len() == ATTEMPTS_MAX => {
                     return Err(self.unfinished_failure(retry_reason.or(obstacle)));
                 }
                 Some((FillStage::Nothing | FillStage::Begun, node)) => {
                     tried.push(node);
                     retry_reason = match self.send_state(node) {
-                        Ok(()) => None,
+                        Ok(stage) if FillStage::of(&stage) >= goal => return Ok(node),
+                        Ok(_) => None,
                         Err(AttemptError::Retry(reason)) => Some(reason),
                         Err(AttemptError::Fatal(failure)) => return Err(failure),
                     };
@@ -135,7 +148,8 @@ impl GroupRestore<'_, '_> {
             }
             if obstacle.is_none() {
                 stall_deadline = Deadline::after(timeout);
-            } else {
+            } else if pause == PAUSE {
+                // Reading the map is costly. Do not do it for the short time that the members take to create the group.
                 self.nodes.refresh();
             }
             if stall_deadline.left().is_none() || replication_deadline.left().is_none() {
@@ -194,8 +208,9 @@ impl GroupRestore<'_, '_> {
     }
 
     /// Sends the state to the member on `node`, skipping the chunks that the member already has. Then sends the log
-    /// entries that the state machine keeps as part of its state, and finally the hash of the chunks.
-    fn send_state(&mut self, node: NodeId) -> Result<(), AttemptError> {
+    /// entries that the state machine keeps as part of its state, and finally the hash of the chunks. Returns the
+    /// member's last stage.
+    fn send_state(&mut self, node: NodeId) -> Result<RestoreStage, AttemptError> {
         let (source, outline) = (self.source, &self.source.outline);
         let (group, bytes) = (self.group, source.state_bytes());
         let chunks =
@@ -235,7 +250,6 @@ impl GroupRestore<'_, '_> {
             Ok(())
         })?;
         self.step(node, RestoreAction::End(hash.digest128()))
-            .map(drop)
     }
 
     /// Sends the consecutive chunks in `batch` in one round trip, and updates the member's `stage`.
@@ -261,7 +275,8 @@ impl GroupRestore<'_, '_> {
                 .limit_rate(batch.iter().map(payload_bytes).sum())?;
         }
         for step in batch {
-            if matches!(step.action, RestoreAction::Chunk(number, _) if *stage == RestoreStage::WantsChunk(number))
+            if let RestoreAction::Chunk(number, _) = step.action
+                && *stage == RestoreStage::WantsChunk(number)
             {
                 *stage = self.send_step(node, step)?;
             }
@@ -285,11 +300,13 @@ impl GroupRestore<'_, '_> {
         node: NodeId,
         step: &RestoreStep,
     ) -> Result<RestoreStage, AttemptError> {
-        let deadline = self.nodes.globals.deadline();
+        let mut deadline = self.nodes.globals.deadline();
         let is_end = matches!(step.action, RestoreAction::End(_));
         // A node refuses a chunk until its allowance for background I/O permits it. Each retry sends the chunk again,
-        // so the pause grows.
-        let mut pause = SHORT_PAUSE;
+        // so the pause grows, and only one worker at a time retries with a node. If all did, they would flood the
+        // network, and the unlucky ones would time out while the others made progress.
+        let (mut pause, retry_lock) = (SHORT_PAUSE, self.nodes.retry_lock(node));
+        let mut turn = None;
         loop {
             let reason = match self.nodes.ask(node, self.group, step) {
                 Ok(RestoreStage::Empty) if is_end => {
@@ -298,6 +315,7 @@ impl GroupRestore<'_, '_> {
                     )
                 }
                 Ok(stage) if FillStage::of(&stage) == FillStage::Begun || is_end => {
+                    drop(turn);
                     self.pacer.limit_rate(payload_bytes(step))?;
                     return Ok(stage);
                 }
@@ -309,6 +327,12 @@ impl GroupRestore<'_, '_> {
                     if error.refusal().is_some_and(Refusal::is_transient)
                         && deadline.left().is_some() =>
                 {
+                    let is_throttled = payload_bytes(step) > 0
+                        && matches!(error.refusal(), Some(Refusal::NotReady { .. }));
+                    if is_throttled && turn.is_none() {
+                        turn = Some(retry_lock.lock().unwrap_or_else(PoisonError::into_inner));
+                        deadline = self.nodes.globals.deadline();
+                    }
                     self.pacer.wait(pause)?;
                     pause = (pause * 3 / 2).min(20 * SHORT_PAUSE);
                     continue;

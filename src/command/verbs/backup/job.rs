@@ -52,10 +52,17 @@ pub(super) struct RestoredKeyspace {
     pub(super) sessions: usize,
 }
 
+/// One pass of `fill_and_open` over all groups.
+#[derive(Clone, Copy)]
+enum Phase {
+    AdvanceTo(FillStage),
+    RequestOpen,
+}
+
 /// Sends the groups their states, several at a time, and opens the groups once a quorum of each has its state.
 ///
-/// All groups reach one stage before any is driven to the next. So no worker waits for the members to replicate a state
-/// while another state is left to send, and no group opens before all are ready.
+/// All groups finish one phase before the next begins. So no worker waits for replication or for a commit while another
+/// group has work left, and no group opens before all are ready.
 fn fill_and_open(
     groups: &[(GroupId, &Source)],
     nodes: &NodeConnections,
@@ -63,24 +70,34 @@ fn fill_and_open(
 ) -> Result<(), Failure> {
     let worker_count = transfer_worker_count(nodes.shards_max(), pacer);
     let total_bytes: u64 = groups.iter().map(|(_, it)| it.plain_bytes()).sum();
-    for goal in [FillStage::Received, FillStage::Ready, FillStage::Open] {
-        let mut nodes = nodes.clone();
-        map_on_workers(
-            groups,
-            worker_count,
-            pacer,
-            move |&(group, source), pacer| {
-                let concurrent_bytes = source.plain_bytes().saturating_mul(worker_count as u64);
-                let nodes = &mut nodes;
-                GroupRestore {
-                    nodes,
-                    pacer,
-                    group,
-                    source,
-                }
-                .advance_to(goal, concurrent_bytes.min(total_bytes))
-            },
-        )?;
+    // For each group, the node whose member was the most advanced in the previous phase.
+    let mut likely_nodes = vec![None; groups.len()];
+    for phase in [
+        Phase::AdvanceTo(FillStage::Received),
+        Phase::AdvanceTo(FillStage::Ready),
+        Phase::RequestOpen,
+        Phase::AdvanceTo(FillStage::Open),
+    ] {
+        let (items, mut nodes) = (
+            Vec::from_iter(groups.iter().zip(likely_nodes)),
+            nodes.clone(),
+        );
+        likely_nodes = map_on_workers(&items, worker_count, pacer, move |item, pacer| {
+            let &(&(group, source), likely_node) = item;
+            let nodes = &mut nodes;
+            let mut restore = GroupRestore {
+                nodes,
+                pacer,
+                group,
+                source,
+            };
+            let Phase::AdvanceTo(goal) = phase else {
+                return Ok(likely_node.inspect(|it| restore.request_open(*it)));
+            };
+            let concurrent_bytes = source.plain_bytes().saturating_mul(worker_count as u64);
+            let node = restore.advance_to(goal, likely_node, concurrent_bytes.min(total_bytes));
+            node.map(Some)
+        })?;
     }
     Ok(())
 }

@@ -45,6 +45,8 @@ struct ConnectionPool {
     idle: VecDeque<(NodeId, ShardId, Line)>,
     /// The nodes whose requests have timed out, each with the time until which it is skipped.
     skipped_until: BTreeMap<NodeId, Deadline>,
+    /// See `NodeConnections::retry_lock`.
+    retry_locks: BTreeMap<NodeId, Arc<Mutex<()>>>,
 }
 
 impl ConnectionPool {
@@ -185,6 +187,11 @@ impl NodeConnections {
         answers
     }
 
+    /// Returns the lock with which the workers of a restore take turns to repeat data that `node` has refused.
+    pub(super) fn retry_lock(&self, node: NodeId) -> Arc<Mutex<()>> {
+        Arc::clone(self.pool().retry_locks.entry(node).or_default())
+    }
+
     fn pool(&self) -> MutexGuard<'_, ConnectionPool> {
         self.pool.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -200,8 +207,8 @@ pub(super) struct NodeEndpoint {
 }
 
 impl NodeEndpoint {
-    /// Connects to a shard of the node, and checks the node's incarnation. A node of another cluster may have taken over
-    /// the address, and could have groups with the same ids.
+    /// Connects to a shard of the node, and checks the node's incarnation. A node of another cluster may have taken
+    /// over the address, and could have groups with the same ids.
     pub(super) fn connect(&self, shard: ShardId) -> Result<(Line, NodeInfo), OperatorError> {
         let address = self.address.clone();
         let mut connection = Line::to_shard(address.clone(), shard);

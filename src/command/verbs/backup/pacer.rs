@@ -16,9 +16,9 @@ use std::time::Duration;
 /// The pause before a busy node is polled again.
 pub(super) const SHORT_PAUSE: Duration = Duration::from_millis(5);
 
-/// The share of `--rate` that each concurrent transfer needs, in bytes per second. Chunks in flight are paced only after
-/// they have been transferred, so many transfers at a low rate would come in bursts far above that rate.
-/// Test: `the_number_of_workers_grows_with_the_shards_up_to_its_limits`.
+/// The share of `--rate` that each concurrent transfer needs, in bytes per second. Chunks in flight are paced only
+/// after they have been transferred, so many transfers at a low rate would come in bursts far above that rate. Test:
+/// `the_number_of_workers_grows_with_the_shards_up_to_its_limits`.
 const RATE_PER_TRANSFER_MIN: u64 = 4 << 20;
 
 /// The reason why an attempt to save or restore a group has failed.
@@ -273,7 +273,8 @@ impl<'a> Pacer<'a> {
         }
     }
 
-    /// Draws the progress bar, unless it was drawn recently. `describe` returns the completed thousandths and the label.
+    /// Draws the progress bar, unless it was drawn recently. `describe` returns the completed thousandths and the
+    /// label.
     pub(super) fn draw_if_due(&mut self, describe: impl FnOnce(&Self) -> (u64, String)) {
         let now = self.command.stopwatch.elapsed();
         if now < self.drawn_at + 2 * PAUSE {

@@ -6,8 +6,8 @@
 //! saved one by one, unless `--one-moment` forbids that.
 //!
 //! In both cases, each leader *pins* a checkpoint, which means that it retains the checkpoint until the backup has
-//! fetched it. The groups of a cut are fetched several at a time. The list of keyspaces comes from group 0, which stores
-//! the cluster's metadata.
+//! fetched it. The groups of a cut are fetched several at a time. The list of keyspaces comes from group 0, which
+//! stores the cluster's metadata.
 
 use super::cluster_data;
 use super::consistent_cut::{ConsistentCut, Obstacle};

@@ -8,6 +8,7 @@
 //! The first error stops all workers. Only the calling thread prints, so the workers send it their progress.
 
 use super::pacer::{Pacer, WorkerEvent};
+use margay_node::runtime::huge_pages;
 use std::collections::BTreeMap;
 use std::num::NonZero;
 use std::panic::resume_unwind;
@@ -54,6 +55,8 @@ pub(super) fn map_on_workers<I: Sync, T: Send, E: Send>(
     pacer: &mut Pacer<'_>,
     work: impl FnMut(&I, &mut Pacer<'_>) -> Result<T, E> + Clone + Send,
 ) -> Result<Vec<T>, E> {
+    // Each thread has its own heap. With huge pages, the partly used heaps would double the command's memory.
+    huge_pages::disable();
     let (next_index, first_error) = (&AtomicUsize::new(0), Mutex::new(None));
     let (sender, events) = channel();
     let link = pacer.link_for_workers(sender);

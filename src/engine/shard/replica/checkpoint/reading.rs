@@ -111,7 +111,8 @@ impl Group {
 /// Returns how many reads of one pin may be in flight, including that of `piece`.
 ///
 /// Only chunks are read concurrently, and only while memory and the allowance for background I/O are available. A piece
-/// that has waited for `PIECE_DELAY_NS_MAX` is sent regardless of the allowance, so many waiting pieces would exceed it.
+/// that has waited for `PIECE_DELAY_NS_MAX` is sent regardless of the allowance, so many waiting pieces would exceed
+/// it.
 fn reads_max<S: Environment>(context: &ShardContext<S>, piece: BackupPiece) -> usize {
     let background = context.log.disk().background();
     let is_concurrent = matches!(piece, BackupPiece::Chunk(_))

@@ -13,6 +13,7 @@ use margay_raft::Standing;
 use margay_types::GroupId;
 use margay_wire::client::{Query, QueryLevel};
 use margay_wire::{AnyKind, Refusal, Splitter};
+use std::ops::RangeInclusive;
 
 const SMALL: GroupId = GroupId::new(2);
 
@@ -202,4 +203,75 @@ fn a_large_state_without_its_machine_or_without_memory_gets_that_reason() {
         .disk
         .set_memory(Some(MemoryUse::new(9 << 20, 100 << 20)));
     until_equal(&mut world);
+}
+
+/// Lets two groups of a single node append commands of 20 KiB in turn. Each call continues the same sessions.
+fn write_in_turn(world: &mut World, sequences: RangeInclusive<u64>) {
+    let mut writers = [GROUP, SMALL].map(|group| {
+        let mut client =
+            Client::connect(world, 0, 10 * sequences.start() + u64::from(group.number()));
+        client.group = group;
+        let session = client.open(world);
+        (client, session)
+    });
+    for sequence in sequences {
+        for (client, session) in &mut writers {
+            let request = client.count_large(world, *session, sequence, 20 << 10);
+            let told = client.wait(world, request);
+            assert!(matches!(told, Told::Done(_)), "{sequence}: {told:?}");
+        }
+    }
+}
+
+/// Both states have 1.8 MB. The node restarts at several distances from their checkpoints.
+#[test]
+fn large_groups_replay_together_only_if_they_can_share_a_long_read() {
+    let mut world = formed(1, 2);
+    for group in [GROUP, SMALL] {
+        let mut client = Client::connect(&mut world, 0, u64::from(group.number()));
+        client.group = group;
+        let session = client.open_many(&mut world, 1)[0];
+        for sequence in 1..=30 {
+            let request = client.count(&mut world, session, (sequence, 1), 60_000);
+            assert!(matches!(client.wait(&mut world, request), Told::Done(_)));
+        }
+    }
+    write_in_turn(&mut world, 1..=200);
+    // For each group that is being built, returns the number of entries after its checkpoint.
+    let tails = |world: &mut World| -> Vec<u64> {
+        let replicas = world.shard(0).replicas();
+        let waiting = replicas.filter(|it| it.stopped.is_some_and(Stopped::is_being_built));
+        waiting
+            .map(|it| it.replica.last_index().since(it.host.applied_index()))
+            .collect()
+    };
+    let (mut long_count, mut short_count) = (0, 0);
+    for round in 20..45 {
+        write_in_turn(&mut world, 10 * round + 1..=10 * round + 10);
+        world.crash(0);
+        world.start(0);
+        // With one turn in each step, builds that end separately are seen in different steps.
+        world.nodes[0].is_slow = true;
+        let before = tails(&mut world);
+        assert_eq!(before.len(), 2);
+        let left = world.until("a machine is built", |world| {
+            Some(tails(world).len()).filter(|it| *it < 2)
+        });
+        world.nodes[0].is_slow = false;
+        if before.iter().all(|it| *it > 40) {
+            assert_eq!(left, 0, "{before:?}");
+            long_count += 1;
+        } else if before.iter().all(|it| *it < 20) {
+            assert_eq!(left, 1, "{before:?}");
+            short_count += 1;
+        }
+        world.until("both have replayed", |world| {
+            (world.shard(0).sample().starting_replicas == 0).then_some(())
+        });
+        world.steps(20);
+    }
+    assert!(
+        long_count > 0 && short_count > 0,
+        "{long_count} {short_count}"
+    );
 }

@@ -35,6 +35,10 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 use xxhash_rust::xxh3::Xxh3;
 
+/// The number of index items from which `shareable_read_bytes` extrapolates. A group may have millions, and visiting
+/// all of them would stall the shard.
+const SAMPLED_ITEMS_MAX: usize = 4_096;
+
 /// Entries that were read from disk, as complete records in index order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LoadedEntries {
@@ -245,6 +249,29 @@ impl<D: Disk> Log<D> {
                 }),
             }
         }
+    }
+
+    /// Estimates how many bytes must be read from disk to load the group's entries from `first` on, including the
+    /// records between them. Returns 0 if those reads would skip more of the log than they fetch, because other groups
+    /// could then gain little by sharing them.
+    pub(crate) fn shareable_read_bytes(&self, group: GroupId, first: Index) -> u64 {
+        let items = self.groups.expect(group).tail.from(first);
+        let (mut read_bytes, mut skipped_bytes, mut previous) = (0, 0, None::<IndexItem>);
+        for item in items.take(SAMPLED_ITEMS_MAX) {
+            let gap = previous.filter(|it| it.segment == item.segment);
+            let gap = gap.map_or(0, |it| item.offset.saturating_sub(it.offset + it.length));
+            match gap as usize <= LOAD_GAP_BYTES_MAX {
+                true => read_bytes += u64::from(gap),
+                false => skipped_bytes += u64::from(gap),
+            }
+            read_bytes += u64::from(item.length);
+            previous = Some(item);
+        }
+        let Some(sampled) = previous.filter(|_| skipped_bytes <= read_bytes) else {
+            return 0;
+        };
+        let count_to = |last: Index| last.since(first) + 1;
+        read_bytes.saturating_mul(count_to(self.last(group).index)) / count_to(sampled.last)
     }
 
     /// Reads a chunk of the group's newest checkpoint.

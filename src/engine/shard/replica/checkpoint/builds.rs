@@ -11,6 +11,11 @@
 //! * The state does not fit into memory, so the machine stays unloaded.
 //! * The checkpoint cannot be restored, so the machine stops with an error.
 //!
+//! Each machine then replays the entries after its checkpoint. If the entries of eight groups are interleaved, and each
+//! group replayed as soon as it was decoded, the same part of the log would be read eight times. So a group with a long
+//! replay *defers* the end of its build until the other checkpoints are decoded. The groups then replay together, and
+//! share their reads.
+//!
 //! A build is abandoned if the replica is removed, or installs its leader's state first.
 //!
 //! The replica does not wait for the build before it contacts the other members. Those members may reveal that this
@@ -26,6 +31,11 @@ use margay_types::{GroupId, Rules};
 use margay_wire::peer::KeptSays;
 use std::collections::BTreeMap;
 
+/// A build is deferred only if the checkpoints that remain to be decoded are at most this many times as large as the
+/// part of the log that its replay reads. So the delay is bounded by a multiple of the time of the group's own replay.
+/// Test: `large_groups_replay_together_only_if_they_can_share_a_long_read`.
+const DEFERRAL_FACTOR_MAX: u64 = 2;
+
 /// The queue of a shard's replicas whose machines have yet to be built.
 #[derive(Debug, Default)]
 pub(crate) struct MachineBuilds {
@@ -33,6 +43,8 @@ pub(crate) struct MachineBuilds {
     /// short, this order prevents a large state from displacing many smaller ones. Each value is the time, in
     /// nanoseconds, at which the replica next reports the pending build to its leader.
     waiting: BTreeMap<(u64, GroupId), u64>,
+    /// The decoded states of the replicas in `waiting` whose builds are deferred. Empty unless `is_decoding` is set.
+    deferred: BTreeMap<GroupId, Box<DecodedState>>,
     /// Whether a checkpoint is being read and decoded.
     is_decoding: bool,
     /// The replicas that were recovered from disk, and may still be starting (see `Group::is_starting`).
@@ -68,9 +80,12 @@ impl MachineBuilds {
         context: &mut ShardContext<S>,
     ) {
         self.starting.retain(|id| is_starting(groups, *id));
-        let is_decoding = &mut self.is_decoding;
+        let (is_decoding, deferred) = (&mut self.is_decoding, &mut self.deferred);
         self.waiting.retain(|(_, id), report_ns| {
             let Some(group) = groups.get(id).filter(|it| it.is_being_built()) else {
+                if let Some(state) = deferred.remove(id) {
+                    context.drop_in_background(state, u64::MAX);
+                }
                 return false;
             };
             if let Some(leader) = group.replica.leader()
@@ -81,6 +96,7 @@ impl MachineBuilds {
                 group.send_kept(context, leader, &KeptSays::Rebuilds(0));
             }
             if !*is_decoding
+                && !deferred.contains_key(id)
                 && !group.is_receiving_state()
                 && let Some(chunks) = context.log.read_newest_checkpoint(*id)
             {
@@ -95,8 +111,8 @@ impl MachineBuilds {
         });
     }
 
-    /// Finishes a build after its checkpoint was decoded, and starts the next build. The result is discarded if the
-    /// replica was removed in the meantime, or has received its leader's state.
+    /// Finishes or defers a build after its checkpoint was decoded, and starts the next build. If no further build
+    /// starts, finishes the deferred builds.
     pub(crate) fn on_read<S: Environment>(
         &mut self,
         groups: &mut Groups,
@@ -108,12 +124,35 @@ impl MachineBuilds {
         // A build is cancelled if no thread was available, or the shard is stopping. Leave the retry to the next
         // periodic call of `maintain`.
         let is_cancelled = matches!(result, Err(DecodeFailure::Cancelled));
-        match groups.get_mut(&id).filter(|it| it.is_being_built()) {
-            Some(group) => finish_build(group, context, result),
-            None => context.drop_in_background(result, u64::MAX),
+        match result {
+            Ok(state)
+                if groups
+                    .get(&id)
+                    .is_some_and(|it| self.should_defer(it, context)) =>
+            {
+                self.deferred.insert(id, state);
+            }
+            result => finish_build(groups, context, id, result),
         }
         if !is_cancelled {
             self.maintain(groups, context);
+        }
+        if !self.is_decoding {
+            for (id, state) in std::mem::take(&mut self.deferred) {
+                finish_build(groups, context, id, Ok(state));
+            }
+        }
+    }
+
+    /// Returns whether `group`, whose checkpoint has just been decoded, should wait for the remaining checkpoints.
+    fn should_defer<S: Environment>(&self, group: &Group, context: &ShardContext<S>) -> bool {
+        let is_remaining = |id: &GroupId| *id != group.id() && !self.deferred.contains_key(id);
+        let remaining = self.waiting.keys().filter(|(_, id)| is_remaining(id));
+        let remaining_bytes: u64 = remaining.map(|(bytes, _)| bytes).sum();
+        group.is_being_built() && remaining_bytes > 0 && {
+            let first = group.machine.host.applied_index().next();
+            let replay_bytes = context.log.shareable_read_bytes(group.id(), first);
+            remaining_bytes <= replay_bytes.saturating_mul(DEFERRAL_FACTOR_MAX)
         }
     }
 }
@@ -138,12 +177,17 @@ impl Group {
 }
 
 /// Gives the group the machine that `result` describes, or handles the failure. If the machine cannot be restored,
-/// `Host::refused` provides a stopped placeholder for it.
+/// `Host::refused` provides a stopped placeholder for it. The result is discarded if the replica was removed in the
+/// meantime, or has received its leader's state.
 fn finish_build<S: Environment>(
-    group: &mut Group,
+    groups: &mut Groups,
     context: &mut ShardContext<S>,
+    id: GroupId,
     result: Result<Box<DecodedState>, DecodeFailure>,
 ) {
+    let Some(group) = groups.get_mut(&id).filter(|it| it.is_being_built()) else {
+        return context.drop_in_background(result, u64::MAX);
+    };
     let applied = group.machine.host.applied_index();
     let (machine, configuration) = (
         &group.identity.created().machine,

@@ -71,6 +71,8 @@ pub struct Certificate {
     units: Vec<String>,
     /// The DNS names, URIs and IP addresses among the subject alternative names.
     hosts: Vec<String>,
+    /// Whether `hosts` has a DNS name or an IP address. A URI makes the certificate valid for no host.
+    names_host: bool,
     subject: Vec<u8>,
     issuer: Vec<u8>,
     /// The first and the last second of the validity period, in seconds since 1970.
@@ -87,6 +89,9 @@ impl Certificate {
         let (_, parsed) = X509Certificate::from_der(&der).ok()?;
         let alternatives = parsed.subject_alternative_name().ok().flatten();
         let alternatives = alternatives.iter().flat_map(|it| &it.value.general_names);
+        let names_host = alternatives
+            .clone()
+            .any(|it| matches!(it, GeneralName::DNSName(_) | GeneralName::IPAddress(_)));
         let hosts: Vec<String> = alternatives.filter_map(alternative_name).collect();
         let subject = parsed.subject();
         let common_names: Vec<_> = subject.iter_common_name().collect();
@@ -125,6 +130,7 @@ impl Certificate {
                 it.digital_signature() || it.key_encipherment() || it.key_agreement()
             }),
             hosts,
+            names_host,
             der: der.clone(),
         })
     }
@@ -202,16 +208,15 @@ impl Certificate {
     /// Returns the reason why clients would refuse a server that presents this certificate, or `None` if no reason is
     /// found. The reason is worded to follow "the certificate".
     ///
-    /// Checks the key usages, and that `hosts` is not empty. A certificate whose only alternative name is a URI
-    /// therefore passes, although it is valid for no host. Does not check the dates or the issuer.
+    /// Checks the key usages, and that the certificate names some host. Does not check the dates or the issuer.
     #[must_use]
     pub const fn server_fault(&self) -> Option<&'static str> {
         if !self.is_for_servers {
             Some("lacks the extended key usage for servers")
         } else if !self.allows_handshakes {
             Some("lacks the key usage digitalSignature")
-        } else if self.hosts.is_empty() {
-            Some("names no host: it needs a subjectAltName")
+        } else if !self.names_host {
+            Some("names no host: it needs a DNS name or an IP address as a subjectAltName")
         } else {
             None
         }

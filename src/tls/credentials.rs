@@ -25,6 +25,10 @@ const WARNING_SECONDS: u64 = 14 * 24 * 3_600;
 /// certificate that is renewed twice a day causes no warning.
 const WARNING_DIVISOR: u64 = 4;
 
+/// The application protocol (ALPN) that a node offers when it connects to another node. The offer is only a hint, with
+/// which the other node can recognise the handshake before it computes anything. No server selects this protocol.
+pub(crate) const PEER_PROTOCOL: &[u8] = b"margay-peer";
+
 /// The purpose of a set of credentials, which determines how strictly they are validated when they are read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -60,6 +64,8 @@ pub struct Credentials {
     chain: Vec<Certificate>,
     authorities: Vec<Certificate>,
     pub(crate) client: Arc<ClientConfig>,
+    /// Like `client`, but offers [`PEER_PROTOCOL`].
+    pub(crate) peer_client: Arc<ClientConfig>,
     pub(crate) server: Arc<ServerConfig>,
     no_client_auth_server: Arc<ServerConfig>,
     /// Like `server`, but also accepts TLS 1.2.
@@ -96,7 +102,7 @@ impl Credentials {
             FileError::new(&files.certificate, format!("the certificate {fault}"))
         })?;
         let own = Arc::new(SingleCertAndKey::from(key));
-        let mut client = ClientConfig::builder_with_provider(Arc::clone(&provider))
+        let mut client = ClientConfig::builder_with_provider(Arc::new(client_provider()))
             .with_protocol_versions(&[&TLS13])
             .expect("the provider has TLS 1.3")
             .with_root_certificates(Arc::clone(&trust.roots))
@@ -104,6 +110,8 @@ impl Credentials {
         // Disable session resumption, because a resumed session would still work after its authority is no longer
         // trusted.
         client.resumption = Resumption::disabled();
+        let mut peer_client = client.clone();
+        peer_client.alpn_protocols = vec![PEER_PROTOCOL.to_vec()];
         let server = |verifier, versions: &[&'static SupportedProtocolVersion]| {
             let mut server = ServerConfig::builder_with_provider(Arc::clone(&provider))
                 .with_protocol_versions(versions)
@@ -118,6 +126,7 @@ impl Credentials {
             chain,
             authorities,
             client: Arc::new(client),
+            peer_client: Arc::new(peer_client),
             server: server(Arc::clone(&trust.verifier), &[&TLS13]),
             no_client_auth_server: server(WebPkiClientVerifier::no_client_auth(), &[&TLS13]),
             tls12_server: server(Arc::clone(&trust.verifier), &[&TLS13, &TLS12]),
@@ -262,6 +271,18 @@ fn provider() -> CryptoProvider {
     let fastest = ring::cipher_suite::TLS13_AES_128_GCM_SHA256;
     provider.cipher_suites.sort_by_key(|it| *it != fastest);
     provider
+}
+
+/// Returns the cryptography provider for clients, which offers X25519 and P-256 for the key exchange.
+///
+/// A rustls server chooses P-384 whenever a client offers it, even if that costs another round trip. P-384 takes
+/// several times as long as X25519, so Margay's clients do not offer it. Its servers still accept it, for other
+/// clients.
+fn client_provider() -> CryptoProvider {
+    CryptoProvider {
+        kx_groups: vec![ring::kx_group::X25519, ring::kx_group::SECP256R1],
+        ..provider()
+    }
 }
 
 pub(crate) fn read_certificates(path: &Path, bytes: &[u8]) -> Result<Vec<Certificate>, FileError> {

@@ -1,12 +1,12 @@
 //! Creates a certificate authority (CA), and issues the certificates of nodes and clients. All generated keys are ECDSA
-//! P-384, which is the default of the crate `rcgen`.
+//! P-256. A handshake with P-384 keys, which the crate `rcgen` generates by default, takes several times as long.
 
 use crate::certificate::{AUTHORITY_UNIT, Certificate, NODE_UNIT, date, unix_seconds};
 use crate::credentials::read_certificates;
 use crate::files::{self, FileError};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
-    Issuer, KeyPair, KeyUsagePurpose, PublicKeyData,
+    Issuer, KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PublicKeyData,
 };
 use std::ops::RangeInclusive;
 use std::path::Path;
@@ -61,7 +61,7 @@ impl Authority {
         let mut params = with_subject(CertificateParams::default(), (&name, &unit), &valid);
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-        let key = KeyPair::generate()?;
+        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
         let issued = issued(&params.self_signed(&key)?, &key);
         let authority = Self {
             certificate: issued.certificate.clone(),
@@ -159,7 +159,7 @@ impl Authority {
             let usage = ExtendedKeyUsagePurpose::ServerAuth;
             params.extended_key_usages.push(usage);
         }
-        let key = KeyPair::generate()?;
+        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
         Ok(issued(&params.signed_by(&key, &self.issuer)?, &key))
     }
 }

@@ -4,9 +4,9 @@
 use crate::causes::Failure;
 use crate::certificate::{Certificate, host_of};
 use crate::chain::Chain;
-use crate::credentials::Credentials;
+use crate::credentials::{Credentials, PEER_PROTOCOL};
 use rustls::pki_types::UnixTime;
-use rustls::{ClientConnection, Connection, ServerConnection};
+use rustls::{ClientConfig, ClientConnection, Connection, ServerConnection};
 use std::io::{BufRead, Write};
 use std::sync::Arc;
 
@@ -22,10 +22,20 @@ pub const fn begins_handshake(bytes: &[u8]) -> bool {
     matches!(bytes, [HANDSHAKE] | [HANDSHAKE, 3, ..])
 }
 
+/// Returns whether `bytes`, the first bytes received in a handshake, claim to come from [`Stream::connect_to_peer`].
+/// The first message of a handshake is not encrypted or authenticated, so anyone can make this claim. It must decide
+/// only the order in which handshakes are served.
+#[must_use]
+pub fn claims_to_be_peer(bytes: &[u8]) -> bool {
+    bytes
+        .windows(PEER_PROTOCOL.len())
+        .any(|it| it == PEER_PROTOCOL)
+}
+
 /// The TLS state of one side of a connection. It converts between plain bytes and TLS records, and performs no I/O.
 #[derive(Debug)]
 pub struct Stream {
-    connection: Connection,
+    pub(crate) connection: Connection,
     credentials: Arc<Credentials>,
     has_received: bool,
     /// The time at which the connection was opened. `is_trusted_by` checks the validity periods of certificates against
@@ -40,10 +50,29 @@ impl Stream {
     /// # Errors
     /// Fails if the host is neither a valid DNS name nor an IP address.
     pub fn connect(credentials: Arc<Credentials>, address: &str) -> Result<Self, Failure> {
+        Self::connect_with(Arc::clone(&credentials.client), credentials, address)
+    }
+
+    /// Works like [`Self::connect`], for a node that connects to another node. The other node can recognise the
+    /// handshake with [`claims_to_be_peer`].
+    ///
+    /// # Errors
+    /// Fails if the host is neither a valid DNS name nor an IP address.
+    pub fn connect_to_peer(credentials: Arc<Credentials>, address: &str) -> Result<Self, Failure> {
+        Self::connect_with(Arc::clone(&credentials.peer_client), credentials, address)
+    }
+
+    fn connect_with(
+        config: Arc<ClientConfig>,
+        credentials: Arc<Credentials>,
+        address: &str,
+    ) -> Result<Self, Failure> {
         let invalid_host = || Failure(format!("no certificate can name the host of {address}"));
         let host = host_of(address).ok_or_else(invalid_host)?;
-        let connection = ClientConnection::new(Arc::clone(&credentials.client), host);
-        Self::new(connection.map(Connection::from), credentials)
+        Self::new(
+            ClientConnection::new(config, host).map(Connection::from),
+            credentials,
+        )
     }
 
     /// Creates the server side of an accepted connection.

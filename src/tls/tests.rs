@@ -393,3 +393,91 @@ fn a_common_name_is_read_in_each_encoding_that_etcd_reads() {
         assert_eq!(common_name(certificate.der()).as_deref(), Some("app"));
     }
 }
+
+/// Returns a self-signed certificate for the host `n1`, or only for a URI.
+fn self_signed(
+    algorithm: &'static rcgen::SignatureAlgorithm,
+    is_uri_only: bool,
+    folder: &TempDir,
+) -> Arc<Credentials> {
+    let mut params = rcgen::CertificateParams::new(["n1".to_owned()]).unwrap();
+    if is_uri_only {
+        params.subject_alt_names =
+            vec![rcgen::SanType::URI("spiffe://prod/n1".try_into().unwrap())];
+    }
+    let (key, file) = (
+        rcgen::KeyPair::generate_for(algorithm).unwrap(),
+        folder.path().join("own.pem"),
+    );
+    fs::write(
+        &file,
+        params.self_signed(&key).unwrap().pem() + &key.serialize_pem(),
+    )
+    .unwrap();
+    let files = Files::new(Some(file.clone()), file.clone(), file);
+    Arc::new(Credentials::read(&files, Usage::Client).unwrap())
+}
+
+#[test]
+fn a_certificate_with_only_a_uri_is_unfit_for_a_server() {
+    let fault = |is_uri_only| {
+        let own = self_signed(
+            &rcgen::PKCS_ECDSA_P256_SHA256,
+            is_uri_only,
+            &TempDir::new().unwrap(),
+        );
+        own.certificate().server_fault()
+    };
+    assert_eq!(fault(false), None);
+    assert!(fault(true).unwrap().starts_with("names no host"));
+}
+
+#[test]
+fn new_keys_are_p256_and_the_p384_keys_of_earlier_releases_still_work() {
+    let office = Office::new("prod");
+    for issued in [
+        office.node("prod"),
+        Authority::create("prod", year()).unwrap().1,
+    ] {
+        let key = rcgen::KeyPair::from_pem(&issued.key_pem).unwrap();
+        assert_eq!(key.algorithm(), &rcgen::PKCS_ECDSA_P256_SHA256);
+    }
+    let old = self_signed(&rcgen::PKCS_ECDSA_P384_SHA384, false, &office.folder);
+    assert_eq!(
+        talk(&mut sides(Arc::clone(&old), old, "n1:1")),
+        [None, None]
+    );
+}
+
+#[test]
+fn the_key_exchange_is_x25519_and_needs_no_retry() {
+    let office = Office::new("prod");
+    let own = || office.side(&office.node("prod"));
+    let mut both = sides(own(), own(), "n1:1");
+    assert_eq!(talk(&mut both), [None, None]);
+    let connection = &both[1].connection;
+    assert_eq!(
+        connection.handshake_kind(),
+        Some(rustls::HandshakeKind::Full)
+    );
+    let group = connection.negotiated_key_exchange_group().unwrap();
+    assert_eq!(group.name(), rustls::NamedGroup::X25519);
+}
+
+#[test]
+fn only_the_first_message_of_a_peer_claims_to_be_one_and_the_handshake_is_the_same() {
+    let office = Office::new("prod");
+    let own = || office.side(&office.node("prod"));
+    let claims = |stream: Result<Stream, Failure>| {
+        let mut records = Vec::new();
+        stream.unwrap().send(&[], &mut records);
+        claims_to_be_peer(&records)
+    };
+    assert!(claims(Stream::connect_to_peer(own(), "n1:1")));
+    assert!(!claims(Stream::connect(own(), "n1:1")));
+    let both = [
+        Stream::connect_to_peer(own(), "n1:1"),
+        Stream::accept(own()),
+    ];
+    assert_eq!(talk(&mut both.map(Result::unwrap)), [None, None]);
+}

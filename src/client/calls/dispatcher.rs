@@ -154,9 +154,9 @@ impl Dispatcher {
                 deadline_ns,
                 answer,
             ),
-            Request::Positions(answer) => {
+            Request::Positions(only, answer) => {
                 let cluster = protocol.map().map_or(ClusterId::ZERO, |map| map.cluster);
-                answer.send((cluster, protocol.positions()));
+                answer.send((cluster, protocol.positions_of(only)));
             }
             Request::Unmapped(groups, answer) => answer.send(protocol.newer_than_map(groups)),
             Request::AtLeast(positions) => {

@@ -61,7 +61,10 @@ async fn request<T>(
 
 /// Returns the id of the cluster that the client is connected to.
 pub(crate) async fn fetch_cluster_id(queue: &impl RequestQueue) -> Result<ClusterId> {
-    Ok(request(queue, Request::Positions).await?.0)
+    let only = Some(GroupId::SYSTEM);
+    Ok(request(queue, |answer| Request::Positions(only, answer))
+        .await?
+        .0)
 }
 
 /// Fetches the stamp of a group. Returns 0 if the group's servers are too old to report stamps.
@@ -202,8 +205,7 @@ impl StampCache {
         queue: &impl RequestQueue,
         only: Option<GroupId>,
     ) -> Result<Token> {
-        let (cluster, mut seen) = request(queue, Request::Positions).await?;
-        seen.retain(|group, _| only.is_none_or(|only| only == *group));
+        let (cluster, mut seen) = request(queue, |answer| Request::Positions(only, answer)).await?;
         // A token needs each group's recovery number. Until a session or a token has revealed that number, `seen` holds
         // a stand-in: how many recoveries the group has had. So ask the groups with such a stand-in, and those whose
         // stamp is not cached.
@@ -240,7 +242,7 @@ impl StampCache {
         queue: &impl RequestQueue,
         token: &Token,
     ) -> core::result::Result<(), TokenError> {
-        let (cluster, seen) = request(queue, Request::Positions).await?;
+        let (cluster, seen) = request(queue, |answer| Request::Positions(None, answer)).await?;
         if token.cluster() != cluster {
             return Err(TokenError::OtherCluster);
         }

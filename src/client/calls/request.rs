@@ -110,8 +110,9 @@ pub(crate) enum Request {
         deadline_ns: u64,
         answer: AnswerSender<Fate>,
     },
-    /// Asks for the id of the cluster, and for the position up to which the client has seen each group's log.
-    Positions(AnswerSender<(ClusterId, SeenPositions)>),
+    /// Asks for the id of the cluster, and for the position up to which the client has seen each group's log. If a
+    /// group is given, asks only for the position in that group.
+    Positions(Option<GroupId>, AnswerSender<(ClusterId, SeenPositions)>),
     /// Asks which of these groups are neither in the current cluster map nor known to be deleted. They may be newer
     /// than the map.
     Unmapped(Vec<GroupId>, AnswerSender<Vec<GroupId>>),

@@ -47,15 +47,28 @@ impl Protocol {
     /// count of the group's recoveries instead.
     #[must_use]
     pub fn positions(&self) -> BTreeMap<GroupId, (u32, Index)> {
-        let mut positions = self.seen_elsewhere.clone();
-        for (group, floor) in &self.token_floors {
-            raise_position(&mut positions, *group, *floor);
+        self.positions_of(None)
+    }
+
+    /// Works like [`Self::positions`], but is limited to the group `only`, if given. The gateway asks for one group
+    /// after each call, and should not pay for building the positions of all the others.
+    pub(crate) fn positions_of(&self, only: Option<GroupId>) -> BTreeMap<GroupId, (u32, Index)> {
+        let groups = only.map_or(GroupId::SYSTEM..=GroupId::new(u32::MAX), |it| it..=it);
+        let mut positions = Positions::new();
+        for (group, position) in self
+            .seen_elsewhere
+            .range(groups.clone())
+            .chain(self.token_floors.range(groups.clone()))
+        {
+            raise_position(&mut positions, *group, *position);
         }
         // The groups for which a session has shown a recovery. For these, a higher count in the map does not prove a
         // later recovery, because the session's count may have been derived from an outdated map.
         let mut has_session: BTreeSet<GroupId> = BTreeSet::new();
         for session in self.sessions.keys().filter_map(|it| self.sessions.get(it)) {
-            if let Some(position) = self.position_of(session) {
+            if groups.contains(&session.group)
+                && let Some(position) = self.position_of(session)
+            {
                 raise_position(&mut positions, session.group, position);
                 has_session.extend((position.0 > 0).then_some(session.group));
             }

@@ -13,6 +13,12 @@ use crate::protocol::state::session::Binding;
 use crate::protocol::state::timer::Timer;
 use margay_wire::client::{Attachment, KeepAlive, KeepAliveItem};
 
+/// How long a TLS connection to a shard may take to become ready, unless `Options::silence_ns` is longer. When many
+/// clients connect at once, their handshakes wait for each other at the node. Starting over would only add to its work.
+/// A node that has frozen is still left early, because the probes find the new leader.
+/// Test: `a_slow_handshake_with_a_shard_is_not_started_over`.
+const TLS_GREETING_NS: u64 = 10_000_000_000;
+
 impl Protocol {
     /// Returns the time by which [`Self::on_time`] must be called, or `u64::MAX` if nothing is scheduled.
     #[must_use]
@@ -93,7 +99,8 @@ impl Protocol {
     }
 
     /// Checks how long a connection has been silent. After `PROBE_AFTER_NS`, asks other nodes whether there is a new
-    /// leader. After `silence_ns`, closes the connection. `scheduled_ns` is the time for which the timer was set.
+    /// leader. After `silence_ns`, or `TLS_GREETING_NS` where that applies, closes the connection. `scheduled_ns` is
+    /// the time for which the timer was set.
     fn on_silence_timer(&mut self, connection: ConnectionId, scheduled_ns: u64) {
         let (now_ns, silence_ns) = (self.now_ns, self.options.silence_ns);
         let Some(link) = self.link_mut(connection) else {
@@ -104,6 +111,10 @@ impl Protocol {
             // have been read yet, so the silence is measured from now on.
             link.silent_since_ns = Some(now_ns);
         }
+        let timeout_ns = match link.is_greeting_shard_with_tls() {
+            true => silence_ns.max(TLS_GREETING_NS),
+            false => silence_ns,
+        };
         let Some(silent_since_ns) = link.silent_since_ns else {
             // Bytes have arrived since the timer was set, but other answers may still be outstanding.
             let is_awaited = self.awaits_answer(connection);
@@ -118,7 +129,7 @@ impl Protocol {
             return;
         };
         let silent_ns = now_ns - silent_since_ns;
-        if silent_ns >= silence_ns {
+        if silent_ns >= timeout_ns {
             return self.hang_up(connection, "no answer for too long");
         }
         let mut next_offset_ns = PROBE_AFTER_NS;
@@ -127,7 +138,7 @@ impl Protocol {
             next_offset_ns = silent_ns + silent_ns / PROBE_PAUSE_DIVISOR;
         }
         self.timers.insert((
-            silent_since_ns + next_offset_ns.min(silence_ns),
+            silent_since_ns + next_offset_ns.min(timeout_ns),
             Timer::Silence(connection),
         ));
     }

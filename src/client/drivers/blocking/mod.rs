@@ -421,7 +421,8 @@ impl Client {
             deadline_ns,
             answer,
         };
-        // Posting fails only if this process has no such thread, in which case it has nothing to close.
+        // Posting fails only if the driver thread has ended, or if this process was forked and lacks that thread. In
+        // both cases there is nothing to close.
         if self.thread.post_blocking(end).is_err() {
             return Ok(());
         }

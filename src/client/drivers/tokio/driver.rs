@@ -1,9 +1,9 @@
 //! Runs the background task of a Tokio client: one loop that takes requests from the client's handles, sends and
 //! receives bytes, and delivers results.
 //!
-//! Each iteration of the loop (a *turn*) polls the request queue and the sockets once. If anything changed, the next
-//! turn follows immediately. Otherwise the task also polls its alarm, and sleeps until the queue, a socket or the alarm
-//! wakes it.
+//! Each iteration of the loop (a *turn*) polls the request queue and the ready sockets once. If anything changed, the
+//! next turn follows immediately. Otherwise the task also polls its alarm, and sleeps until the queue, a socket or the
+//! alarm wakes it.
 
 use super::sockets::Sockets;
 use crate::calls::limits::REQUESTS_PER_TURN;

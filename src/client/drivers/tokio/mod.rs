@@ -61,6 +61,7 @@ mod call_semaphore;
 mod client;
 mod driver;
 mod events;
+mod ready_sockets;
 mod session;
 mod sockets;
 pub mod typed;

@@ -1,10 +1,11 @@
 //! Manages the sockets of a Tokio client. The `Protocol` (the client's I/O-free state machine) says when to connect,
 //! send and close. This file does that I/O, and passes the received bytes to the protocol.
 //!
-//! One task polls all sockets, because there are few of them. The client spreads its traffic to a shard (server core)
-//! over at most `Options::connections_per_shard` connections. Each poll reads at most one buffer from each socket, so
-//! that a busy connection does not starve the others.
+//! One task serves all sockets. It polls a socket only if the socket is new, has been woken, has new bytes to send, or
+//! made progress in its last poll. Each poll reads at most one buffer from each socket, so that a busy connection does
+//! not starve the others.
 
+use super::ready_sockets::ReadySockets;
 use crate::calls::Progress;
 use crate::clock::now_ns;
 use crate::drivers::dialer::Dialer;
@@ -15,7 +16,7 @@ use crate::protocol::Protocol;
 use core::future::Future;
 use core::net::SocketAddr;
 use core::pin::Pin;
-use core::task::{Context, Poll};
+use core::task::{Context, Poll, Waker};
 use std::collections::BTreeMap;
 use std::io;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -35,7 +36,12 @@ const RECEIVE_BYTES: usize = 256 << 10;
 
 /// The sockets of a protocol's connections.
 pub(super) struct Sockets {
-    sockets: BTreeMap<ConnectionId, Socket>,
+    /// Each socket, with the waker that marks it as ready.
+    sockets: BTreeMap<ConnectionId, (Socket, Waker)>,
+    ready: ReadySockets,
+    /// The connections to poll next. A poll that has made progress may have registered no waker, so its connection
+    /// stays in this list until a poll finds nothing to do.
+    due: Vec<ConnectionId>,
     /// Resolves the addresses of the connections that the protocol wants to open.
     dialer: Dialer,
     receive_buffer: Box<[u8]>,
@@ -45,6 +51,8 @@ impl Sockets {
     pub(super) fn new() -> Self {
         Self {
             sockets: BTreeMap::new(),
+            ready: ReadySockets::default(),
+            due: Vec::new(),
             dialer: Dialer::new(look_up),
             receive_buffer: vec![0; RECEIVE_BYTES].into_boxed_slice(),
         }
@@ -53,15 +61,15 @@ impl Sockets {
     /// Writes as many pending bytes as the sockets accept immediately, as a last attempt before the client is dropped.
     /// The protocol is not told what was written. This works even if the Tokio runtime has stopped.
     pub(super) fn flush(&self, protocol: &mut Protocol) {
-        for (connection, socket) in &self.sockets {
+        for (connection, (socket, _)) in &self.sockets {
             if let Socket::Open(stream) = socket {
                 let _ = stream.try_write(protocol.unsent(*connection));
             }
         }
     }
 
-    /// Opens and closes connections as the protocol requests. Then sends on each socket until it would block, and reads
-    /// from it once.
+    /// Opens and closes connections as the protocol requests. Then sends on each socket that is due until it would
+    /// block, and reads from it once. If the result is `Progress::Made`, the caller must call again without waiting.
     pub(super) fn poll(&mut self, protocol: &mut Protocol, context: &mut Context<'_>) -> Progress {
         let mut progress = Progress::Idle;
         while let Some(connection) = protocol.next_hangup() {
@@ -75,7 +83,9 @@ impl Sockets {
             match address {
                 Ok(address) => {
                     let dialing = Socket::Dialing(Box::pin(connect(address)));
-                    self.sockets.insert(connection, dialing);
+                    let waker = self.ready.waker_for(connection);
+                    self.sockets.insert(connection, (dialing, waker));
+                    self.due.push(connection);
                 }
                 Err(reason) => {
                     protocol.on_closed(connection, now_ns(), &reason);
@@ -83,17 +93,30 @@ impl Sockets {
                 }
             }
         }
-        // The loop below polls every socket, so discard the protocol's list of connections with unsent bytes.
-        while protocol.next_unsent().is_some() {}
-        let receive_buffer = &mut self.receive_buffer;
-        self.sockets.retain(|&connection, socket| {
-            match socket.poll(connection, protocol, receive_buffer, context) {
-                Ok(socket_progress) => {
-                    progress = progress.or(socket_progress);
+        self.due
+            .extend(core::iter::from_fn(|| protocol.next_unsent()));
+        self.ready.take(&mut self.due, context.waker());
+        self.due.sort_unstable();
+        self.due.dedup();
+        self.due.retain(|&connection| {
+            let Some((socket, waker)) = self.sockets.get_mut(&connection) else {
+                return false;
+            };
+            let socket_context = &mut Context::from_waker(waker);
+            match socket.poll(
+                connection,
+                protocol,
+                &mut self.receive_buffer,
+                socket_context,
+            ) {
+                Ok(Progress::Idle) => false,
+                Ok(Progress::Made) => {
+                    progress = Progress::Made;
                     true
                 }
                 Err(reason) => {
                     progress = Progress::Made;
+                    self.sockets.remove(&connection);
                     protocol.on_closed(connection, now_ns(), &reason);
                     false
                 }

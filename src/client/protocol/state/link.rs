@@ -185,6 +185,11 @@ impl Link {
         matches!(self.target, Target::Endpoint(_))
     }
 
+    /// Returns whether the link has a TCP connection to a shard, and waits for the TLS handshake or the hello after it.
+    pub(crate) fn is_greeting_shard_with_tls(&self) -> bool {
+        self.state == LinkState::Greeting && self.tls.is_some() && !self.targets_endpoint()
+    }
+
     /// Returns whether the link leads to this node. A link to an endpoint does if this node was the last to answer
     /// there.
     pub(crate) fn leads_to(&self, map_node: &MapNode) -> bool {

@@ -270,3 +270,28 @@ fn a_node_that_was_replaced_is_left() {
     let old = world.at("n2:1");
     assert_eq!(world.protocol.next_hangup(), Some(old));
 }
+
+/// A node that a crowd of clients has reached at once takes long to answer each handshake.
+#[test]
+fn a_slow_handshake_with_a_shard_is_not_started_over() {
+    use margay_tls::issue::{Authority, valid_for};
+    let (_, issued) =
+        Authority::create("any", valid_for(core::time::Duration::from_hours(1))).unwrap();
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, issued.certificate_pem + &issued.key_pem).unwrap();
+    let tls = crate::tls::Tls::new(file.path(), file.path(), file.path()).unwrap();
+
+    let mut world = World::new();
+    world.protocol.open_session(GROUP);
+    world.accept("e1:1");
+    world.give_map("e1:1", Some(1));
+    world.protocol.use_tls(&tls);
+    let slow = world.at("n1:1");
+    world.protocol.on_connected(slow, world.now_ns);
+    let mut is_hung_up_after = |tenths: usize| {
+        (0..tenths).for_each(|_| world.pass(100));
+        core::iter::from_fn(|| world.protocol.next_hangup()).any(|it| it == slow)
+    };
+    assert!(!is_hung_up_after(99));
+    assert!(is_hung_up_after(2));
+}

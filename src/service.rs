@@ -30,7 +30,6 @@ use margay_node::runtime::host::certificates;
 use margay_node::runtime::host::memory;
 use margay_node::runtime::host::systemd::Notifier;
 use margay_node::runtime::resource_limits;
-use margay_node::runtime::security::handshakes::HandshakeQueue;
 use margay_node::runtime::{
     CoreEnvironment, DirectoryLock, DirectoryWatch, Executor, ExecutorConfig, HostCores,
     RuntimeError, Security, ShardCore, ShardPlacement, Shards, avoid_shard_cores,
@@ -113,6 +112,7 @@ pub(crate) fn run(machines: &Registry, start: PreparedNode) -> Result<Option<Cod
             writes_in_flight: plan.log.writes_in_flight,
             directory_lock: Some(lock.share()),
             clients_max: shares.clients_max,
+            reserved_sockets_max: shares.reserved_sockets,
             security,
             ..executor_config(&config, shards)
         },
@@ -185,19 +185,22 @@ fn warn_of_flaws(machines: &Registry) {
     }
 }
 
-/// Starts the threads that perform TLS handshakes and reload renewed certificates.
+/// Starts a thread for TLS handshakes for each core that has no shard, and the thread that reloads renewed
+/// certificates.
 fn start_tls_threads(security: &Security, shards: &[ShardPlacement]) -> Result<(), RuntimeError> {
-    let (handshakes, shards) = (Arc::downgrade(&security.handshakes), shards.to_vec());
-    let started = thread::Builder::new()
-        .name("handshakes".to_owned())
-        .spawn(move || {
-            avoid_shard_cores(&shards);
-            HandshakeQueue::serve(&handshakes);
-        });
-    started.map_err(|source| RuntimeError::Kernel {
-        what: "start the thread of handshakes",
-        source,
-    })?;
+    for _ in 0..HostCores::detect().count_without_shard(shards).max(1) {
+        let (work, shards) = (security.handshakes.worker(), shards.to_vec());
+        let started = thread::Builder::new()
+            .name("handshakes".to_owned())
+            .spawn(move || {
+                avoid_shard_cores(&shards);
+                work();
+            });
+        started.map_err(|source| RuntimeError::Kernel {
+            what: "start a thread for handshakes",
+            source,
+        })?;
+    }
     certificates::watch(&security.store)
 }
 
@@ -346,9 +349,9 @@ fn require_descriptors(
     let available = resource_limits::raise_limits().descriptors;
     Err(RuntimeError::TooFewDescriptors {
         available,
-        // Additional descriptors are divided among the shards, and each shard uses only half of its part for segments.
-        // So each missing descriptor needs two more per shard.
-        needed: available + 2 * missing * u64::from(shards),
+        // Up to an eighth of any additional descriptors goes to the reserved sockets. The rest is divided among the
+        // shards, and each shard uses only half of its part for segments.
+        needed: available + (2 * missing * u64::from(shards) * 8).div_ceil(7),
     })
 }
 
@@ -501,6 +504,6 @@ mod tests {
         let Err(RuntimeError::TooFewDescriptors { available, needed }) = refused else {
             panic!("{refused:?}");
         };
-        assert_eq!(needed - available, 2 * 12 * 3);
+        assert_eq!(needed - available, 83);
     }
 }

@@ -9,7 +9,7 @@
 //! * The header's length, kind and checksum are checked before any byte of the body is buffered.
 //! * A frame whose body does not match its checksum is never returned.
 //! * The buffer grows as bytes arrive, so a header that claims a large length reserves no memory. `Splitter::trust`
-//!   turns this protection off.
+//!   turns this protection off. Each byte is then copied at most once, and large buffers are reused.
 //! * After a [`FrameError`], no more frames are returned, because the start of the next frame is unknown.
 
 use crate::checksums::{HAS_CHECKSUM, covered_bytes};
@@ -19,7 +19,8 @@ use margay_types::mutant::{self, Mutant};
 use thiserror::Error;
 use zerocopy::FromBytes;
 
-/// A reassembly buffer with more capacity than this is freed when the next piece arrives, instead of being reused.
+/// A reassembly buffer with more capacity than this is *large*. An untrusted splitter frees a large buffer when the
+/// next piece arrives. A trusted splitter reuses it, until a whole piece has been split without any reassembly.
 const REUSED_BUFFER_BYTES_MAX: usize = 64 << 10;
 
 /// The reason why a frame is invalid.
@@ -167,12 +168,24 @@ impl Splitter {
         }
     }
 
-    /// Makes the splitter reserve memory for the whole frame at once when it reassembles a frame, which saves copies.
+    /// Makes the splitter reserve memory for the whole frame at once when it reassembles a frame, and reuse that memory
+    /// for later frames. This saves the copies that a growing buffer makes.
     ///
-    /// Call this only if the bytes come from a node, and not from a client. After this call, a sender can make the
-    /// splitter allocate a frame of the maximum size by sending little more than a header.
+    /// After this call, a sender can make the splitter allocate a frame of the maximum size by sending little more than
+    /// a header. So call this only if the bytes come from a node, or while [`Self::buffer_bytes`] is within a budget.
     pub const fn trust(&mut self) {
         self.is_trusted = true;
+    }
+
+    /// Undoes [`Self::trust`].
+    pub const fn distrust(&mut self) {
+        self.is_trusted = false;
+    }
+
+    /// Returns the memory that the splitter has allocated, whether or not it is in use.
+    #[must_use]
+    pub const fn buffer_bytes(&self) -> usize {
+        self.partial.capacity() + self.completed.capacity()
     }
 
     /// Returns an iterator over the frames that `piece`, the next received bytes, contains or completes.
@@ -191,10 +204,10 @@ impl Splitter {
 
     /// Implements `split` and `split_any`. `K` determines which frame kinds are accepted.
     fn split_as<'a, K: TryFrom<u16>>(&'a mut self, piece: &'a [u8]) -> Frames<'a, K> {
-        self.completed.clear();
-        if self.completed.capacity() > REUSED_BUFFER_BYTES_MAX {
-            self.completed = Vec::new();
+        if self.buffer_bytes() > REUSED_BUFFER_BYTES_MAX {
+            self.free_unneeded_buffers();
         }
+        self.completed.clear();
         let mut rest = piece;
         let first = if self.partial.is_empty() {
             None
@@ -207,8 +220,24 @@ impl Splitter {
             rest,
             partial: &mut self.partial,
             frame_bytes_max: self.frame_bytes_max,
+            is_trusted: self.is_trusted,
             at: &mut self.at,
             is_broken: &mut self.is_broken,
+        }
+    }
+
+    /// Frees the large buffers that hold no incomplete frame, unless this splitter is trusted and the previous piece
+    /// needed reassembly. Called before a piece is split, while `completed` still holds the previous piece's frame.
+    fn free_unneeded_buffers(&mut self) {
+        let was_reassembling = !self.partial.is_empty() || !self.completed.is_empty();
+        if self.is_trusted && was_reassembling {
+            return;
+        }
+        self.completed.clear();
+        for buffer in [&mut self.partial, &mut self.completed] {
+            if buffer.is_empty() && buffer.capacity() > REUSED_BUFFER_BYTES_MAX {
+                *buffer = Vec::new();
+            }
         }
     }
 
@@ -240,8 +269,7 @@ impl Splitter {
             Err(fault) => return Some(Err(FrameError { at: self.at, fault })),
         };
         if self.is_trusted {
-            self.partial
-                .reserve(valid_header.length - self.partial.len());
+            reserve_frame(&mut self.partial, valid_header.length);
         }
         fill(&mut self.partial, valid_header.length, rest);
         if self.partial.len() < valid_header.length {
@@ -249,6 +277,18 @@ impl Splitter {
         }
         core::mem::swap(&mut self.partial, &mut self.completed);
         Some(Ok(valid_header))
+    }
+}
+
+/// Makes `buffer` large enough for a frame of `length` bytes. A buffer that is too small is replaced instead of grown,
+/// because reallocating it would copy its whole capacity, and not only the few bytes that it holds.
+///
+/// The capacity has an eighth to spare, so that frames of slightly different lengths can share the buffer.
+fn reserve_frame(buffer: &mut Vec<u8>, length: usize) {
+    if buffer.capacity() < length {
+        let mut larger = Vec::with_capacity(length + length / 8);
+        larger.extend_from_slice(buffer);
+        *buffer = larger;
     }
 }
 
@@ -273,6 +313,7 @@ pub struct Frames<'a, K = FrameKind> {
     /// The splitter's buffer, which receives an incomplete frame at the end of the piece.
     partial: &'a mut Vec<u8>,
     frame_bytes_max: usize,
+    is_trusted: bool,
     /// The offset of the next frame in the received bytes.
     at: &'a mut u64,
     is_broken: &'a mut bool,
@@ -330,6 +371,9 @@ impl<'a, K: TryFrom<u16>> Iterator for Frames<'a, K> {
             }
         };
         let Some((bytes, remainder)) = self.rest.split_at_checked(valid_header.length) else {
+            if self.is_trusted {
+                reserve_frame(self.partial, valid_header.length);
+            }
             self.partial
                 .extend_from_slice(core::mem::take(&mut self.rest));
             return None;

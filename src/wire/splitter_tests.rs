@@ -186,3 +186,48 @@ fn only_a_trusted_sender_gets_memory_before_its_bytes_arrive() {
     let frame = trusted.split(&stream[200..]).next();
     assert_eq!(frame.expect("a frame").expect("whole").body, [7; 100_000]);
 }
+
+#[test]
+fn a_trusted_splitter_assembles_large_frames_in_the_same_two_buffers() {
+    let bodies: Vec<Vec<u8>> = (0..8)
+        .map(|it| vec![it; 100_000 + usize::from(it)])
+        .collect();
+    let (mut splitter, mut places, mut received) = (Splitter::default(), Vec::new(), Vec::new());
+    splitter.trust();
+    for piece in frames_of(&bodies).chunks(16 << 10) {
+        for frame in splitter.split(piece) {
+            received.push(frame.expect("whole").body.to_vec());
+        }
+        let place = (splitter.partial.as_ptr(), splitter.partial.capacity());
+        if !places.contains(&place) {
+            places.push(place);
+        }
+    }
+    assert!(received == bodies);
+    assert_eq!(places.len(), 2, "a buffer has grown or was replaced");
+
+    for _ in 0..2 {
+        assert_eq!(splitter.split(&frames_of(&[vec![1]])).count(), 1);
+    }
+    assert_eq!(splitter.buffer_bytes(), 0, "small frames need no buffer");
+}
+
+#[test]
+fn a_splitter_that_loses_trust_finishes_its_frame_and_frees_its_buffers() {
+    let stream = frames_of(&[vec![1; 100_000], vec![2; 100_000], vec![3; 100_000]]);
+    let (first, second) = stream.split_at(150_000);
+    let mut splitter = Splitter::default();
+    splitter.trust();
+    let mut count: usize = first
+        .chunks(1_000)
+        .map(|it| splitter.split(it).count())
+        .sum();
+    splitter.distrust();
+    count += second
+        .chunks(1_000)
+        .map(|it| splitter.split(it).count())
+        .sum::<usize>();
+    assert_eq!(count, 3);
+    assert_eq!(splitter.split(&stream[..100]).count(), 0);
+    assert!(splitter.buffer_bytes() < 1_000);
+}

@@ -30,16 +30,21 @@ pub const COMPLETIONS_TIME_MAX: Duration = Duration::from_millis(10);
 /// Tests: `a_hello_that_does_not_come_in_time_ends_the_connection`, `a_hello_that_trickles_in_is_not_waited_for`.
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// How long an accepted connection may take until its hello is accepted, once it has begun a TLS handshake. This
+/// replaces [`HANDSHAKE_TIMEOUT`], because the handshakes of a crowd of clients wait for each other. If they timed out
+/// and started over, the crowd would only grow. A client waits equally long.
+/// Test: `a_slow_handshake_outlasts_the_timeout_of_a_hello`.
+pub const TLS_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// The maximum number of bytes that the other side may send before its TLS handshake is complete. If it sends more, the
 /// connection is closed.
 /// Test: `handshakes_without_end_and_by_the_thousand_cause_no_election`.
 pub const HANDSHAKE_BYTES_MAX: usize = 24 << 10;
 
-/// The capacity, in steps, of each queue of the TLS handshake thread. A *step* is one batch of received handshake
-/// bytes. The thread has one queue for new handshakes, and one for handshakes in progress. A full queue drops its
-/// oldest step.
-/// Test: `steps_in_progress_go_first_then_the_newest_and_overflow_drops_the_oldest`.
-pub const HANDSHAKE_STEPS_MAX: usize = 2_048;
+/// The capacity, in steps, of each queue of the TLS handshake threads. A *step* is one batch of received handshake
+/// bytes. A full queue drops its oldest step.
+/// Test: `the_newest_handshake_goes_first_and_overflow_drops_the_oldest_of_its_own_queue`.
+pub const HANDSHAKE_STEPS_MAX: usize = 8_192;
 
 /// The number of TLS connections that a core revalidates per tick, after a certificate authority was removed. The
 /// number is small because each check verifies signatures.
@@ -70,28 +75,43 @@ pub const HALF_CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Test: `a_full_server_refuses_clients_with_the_code`.
 pub const CLIENTS_MAX: usize = 8_192;
 
-/// The number of connection slots that a shard has beyond [`CLIENTS_MAX`], so that peers can connect even when clients
-/// have reached their limit. If these slots are taken too, a new connection evicts an old one. The victim is the oldest
-/// among the connections that are closing or have sent no hello.
+/// The number of sockets per shard that a node reserves beyond those of clients, if its limit on open files allows
+/// that. With them, peers can connect even when clients have reached their limit. All shards share the reserve. If it
+/// is used up too, a new connection evicts an old one. The victim is the oldest among the shard's connections that are
+/// closing or have sent no hello.
 /// Test: `a_newcomer_takes_the_place_of_whoever_has_been_silent_longest`.
 pub const PEERS_RESERVED: usize = 256;
 
+/// The number of shards for which a node needs the whole of [`PEERS_RESERVED`] in order to start.
+/// Test: `sixty_four_shards_fit_into_twenty_thousand_descriptors`.
+pub const FULLY_RESERVED_SHARDS: usize = 4;
+
+/// The smallest number of reserved sockets for each shard beyond [`FULLY_RESERVED_SHARDS`]. A shard usually has only
+/// one peer on each other node. The rest of [`PEERS_RESERVED`] is for connections that have sent no hello yet, and
+/// those gather on the few shards that accept them.
+pub const PEERS_RESERVED_MIN: usize = 32;
+
 /// The number of operator connections that a shard admits beyond [`CLIENTS_MAX`], so that an operator can investigate
-/// why clients are refused. They use slots of [`PEERS_RESERVED`].
+/// why clients are refused. They use sockets of [`PEERS_RESERVED`].
 /// Test: `an_operator_finds_a_place_where_clients_find_none`.
 pub const OPERATORS_RESERVED: usize = 16;
 
-/// The number of descriptors that each shard reserves for evicted connections (see [`PEERS_RESERVED`]). An evicted
+/// The number of descriptors that a node reserves for evicted connections (see [`PEERS_RESERVED`]). An evicted
 /// connection keeps its descriptor until the kernel has completed its operations.
 pub const EVICTED_DESCRIPTORS: usize = 32;
+
+/// The number of descriptors per shard that only connections to peers can take, when this node dials them. They are a
+/// part of [`SHARD_DESCRIPTORS`].
+/// Test: `the_last_descriptors_are_left_for_dialing`.
+pub const DIALING_DESCRIPTORS: usize = 8;
 
 /// The number of descriptors that are reserved for the process as a whole: for the standard streams, the directory
 /// lock, signals, directory listings and DNS lookups.
 pub const PROCESS_DESCRIPTORS: usize = 32;
 
 /// The number of descriptors that are reserved for each shard, in addition to those of its log segments and
-/// connections. They cover I/O rings, eventfds, the listening socket, briefly opened files such as manifests, and
-/// connections that were just accepted.
+/// connections. They cover I/O rings, eventfds, the listening socket, briefly opened files such as manifests,
+/// connections that were just accepted, and [`DIALING_DESCRIPTORS`].
 pub const SHARD_DESCRIPTORS: usize = 64;
 
 /// The minimum number of descriptors that each shard reserves for the segment files of its log. It applies even if the
@@ -116,6 +136,11 @@ pub const TOTAL_BACKLOG_BYTES_MAX: u64 = 128 << 20;
 /// the greatest product of buffered bytes and frame age is disconnected.
 /// Test: `when_unfinished_frames_take_too_much_whoever_held_most_for_longest_goes`.
 pub const PARTIAL_FRAMES_BYTES_MAX: usize = 128 << 20;
+
+/// While the reassembly buffers of a shard's clients take less memory than this, a frame's announced length is reserved
+/// at once, and large buffers are reused. Beyond it, buffers grow as bytes arrive, which costs further copies.
+/// Test: `announced_lengths_reserve_memory_only_within_the_budget`.
+pub const TRUSTED_BUFFERS_BYTES_MAX: usize = 16 << 20;
 
 /// The longest pause that a client may make in the middle of sending a frame. After that, its connection is closed.
 /// Test: `a_frame_that_stands_still_ends_its_connection_and_a_slow_one_does_not`.
@@ -157,8 +182,8 @@ pub const MESSAGES_TIME_MAX: Duration = Duration::from_millis(1);
 /// The maximum number of accepted sockets that wait at a core to be handed to other cores. A socket waits if its target
 /// core has a full mailbox or too many sockets. Further sockets are closed, and their clients reconnect.
 ///
-/// A waiting socket occupies a connection slot. The limit is half of [`PEERS_RESERVED`], so that slots remain for
-/// peers.
+/// A waiting socket counts against the node's sockets. The limit is half of [`PEERS_RESERVED`], so that sockets remain
+/// for peers.
 /// Test: `a_core_that_hangs_is_handed_no_more_sockets_than_it_has_descriptors_for`.
 pub const HANDED_SOCKETS_MAX: usize = PEERS_RESERVED / 2;
 
@@ -215,6 +240,9 @@ pub(crate) const FOUNDING_LISTEN_TICKS: u64 = 500;
 /// refusals that are normal while a peer is starting.
 /// Test: `a_peer_that_refuses_while_it_starts_gets_no_healthy_node_blamed`.
 pub(crate) const REFUSAL_GRACE: Duration = Duration::from_secs(2);
+
+/// The period over which a shard's utilisation is measured.
+pub const UTILISATION_PERIOD: Duration = Duration::from_secs(1);
 
 /// The time after which a core stops running its background tasks (*cold* tasks), and begins the next turn.
 pub const COLD_SLICE_TIME: Duration = Duration::from_micros(200);
@@ -296,8 +324,8 @@ const _: () = assert!(
 );
 
 const _: () = assert!(
-    OPERATORS_RESERVED < PEERS_RESERVED,
-    "operators leave most of what is kept for peers"
+    2 * OPERATORS_RESERVED <= PEERS_RESERVED_MIN,
+    "operators leave at least half of the reserved sockets to peers"
 );
 
 const _: () = assert!(

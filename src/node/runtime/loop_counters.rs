@@ -5,7 +5,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
 /// The counters of one shard's event loop. Any thread can read them. Only the shard's own thread writes them, except
 /// for `handed_sockets`.
+///
+/// A shard writes its counters in every iteration. The alignment keeps the counters of different shards on different
+/// cache lines, also on processors that fetch lines of 64 bytes in pairs.
 #[derive(Debug, Default)]
+#[repr(align(128))]
 pub struct LoopCounters {
     /// The number of iterations of the event loop so far.
     turns: AtomicU64,

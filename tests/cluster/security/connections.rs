@@ -275,6 +275,33 @@ fn peak_bytes(node: &Node) -> u64 {
         << 10
 }
 
+/// In a crowd, each handshake waits for the others, at the node and on the clients' hosts.
+#[test]
+fn a_slow_handshake_outlasts_the_timeout_of_a_hello() {
+    let (cluster, certs) = secured(&[2]);
+    let node = &cluster.nodes[0];
+    let (mut stream, mut socket) = (certs.stream("app", node), connect(node));
+    let hello = Hello {
+        to_shard: ShardId::new(1),
+        ..Hello::of_client(HelloKind::Client, ClusterId::ZERO)
+    };
+    let (mut records, mut heard, mut piece) = (Vec::new(), Vec::new(), [0; 4_096]);
+    stream.send(&hello.encode(), &mut records);
+    socket.write_all(&records).unwrap();
+    // This connection is younger and sends nothing. Once it is closed, the usual timeout has passed for both.
+    demand_hangup(connect(node));
+    while heard.len() < HELLO_BYTES {
+        let count = socket.read(&mut piece).unwrap();
+        assert!(count > 0, "the node has closed the connection");
+        stream.receive(&piece[..count], &mut heard).unwrap();
+        records.clear();
+        stream.send(&[], &mut records);
+        socket.write_all(&records).unwrap();
+    }
+    let answer = Hello::decode(heard.first_chunk().unwrap()).unwrap();
+    assert_eq!((answer.refusal, answer.from_shard), (None, ShardId::new(1)));
+}
+
 #[test]
 fn handshakes_without_end_and_by_the_thousand_cause_no_election() {
     const COUNT: usize = 5_000;

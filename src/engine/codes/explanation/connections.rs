@@ -31,8 +31,8 @@ pub(super) const HELLO_REFUSED: Explanation = Explanation {
 };
 
 pub(super) const HELLO_LATE: Explanation = Explanation {
-    meaning: "Something connected to this node, but sent no valid greeting within two seconds. Usual causes: a health \
-              check that only connects, a scanner, or a network that loses packets.",
+    meaning: "Something connected to this node, but sent no valid greeting within two seconds, or ten with TLS. Usual \
+              causes: a health check that only connects, a scanner, or a network that loses packets.",
     danger: "None by itself. Many such connections at once can use up the connection slots.",
     done: "The node closed the connection.",
     remedy: "The line has the address of the other side. If it is one of your nodes or clients, check the network \
@@ -70,8 +70,8 @@ pub(super) const CLIENT_DOES_NOT_READ: Explanation = Explanation {
 pub(super) const TOO_MANY_CONNECTIONS: Explanation = Explanation {
     meaning: "The node has reached its connection limit. A shard takes at most 8192 clients, or fewer if the limit of \
               open files is low; the line gives the number. Further clients are refused during the greeting (M402), \
-              while up to 16 operators still get in. This code means that the 256 extra slots for peers and greetings \
-              are taken as well.",
+              while up to 16 operators still get in. This code means that the node's extra slots for peers and \
+              greetings, up to 256 for each shard, are taken as well.",
     danger: "New clients have to wait until others leave. Open connections and the files of the node are not \
              affected.",
     done: "The node closed the connection that had been silent longest since it was made, or was closing most slowly, \

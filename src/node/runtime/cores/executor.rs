@@ -33,6 +33,7 @@ use crate::runtime::mailbox::{Mailbox, MailboxSender};
 use crate::runtime::security::Security;
 use crate::runtime::sockets::network::{Network, NetworkLimits};
 use crate::runtime::sockets::outbox::{BacklogLimits, RingOutbox, SendQueues};
+use crate::runtime::sockets::socket_budget::SocketBudget;
 use crate::runtime::sockets::tls::TlsContext;
 use margay_engine::codes::Code;
 use margay_engine::shard::Clock;
@@ -72,6 +73,9 @@ pub struct ExecutorConfig {
     pub receive_buffers: ReceiveBufferSizes,
     /// The maximum number of clients per shard. The limit on open files may reduce it.
     pub clients_max: usize,
+    /// An upper limit on the node's sockets beyond those of its clients. The limit on open files determines the number,
+    /// and this field lowers it if other threads need descriptors, too.
+    pub reserved_sockets_max: usize,
     /// The limit on unsent bytes for one client. If a large response would exceed the limit, the shard tells the client
     /// to retry later. A client with no unsent bytes always gets its response.
     ///
@@ -108,6 +112,7 @@ impl ExecutorConfig {
             poll: Duration::ZERO,
             receive_buffers: ReceiveBufferSizes::DEFAULT,
             clients_max: crate::runtime::limits::CLIENTS_MAX,
+            reserved_sockets_max: usize::MAX,
             client_backlog_bytes_max: CLIENT_BACKLOG_BYTES_MAX,
             total_backlog_bytes_max: TOTAL_BACKLOG_BYTES_MAX,
             partial_frames_bytes_max: PARTIAL_FRAMES_BYTES_MAX,
@@ -167,6 +172,7 @@ struct ShardLaunch<C> {
     listener: OwnedFd,
     /// The scheduler for the background I/O of all shards.
     scheduler: Arc<BackgroundScheduler>,
+    sockets: Arc<SocketBudget>,
     mailbox: Mailbox<MailboxMessage<C>>,
     blocking_threads: BlockingThreads<MailboxMessage<C>>,
 }
@@ -193,6 +199,8 @@ impl<C: Core + 'static> Executor<C> {
         let limits = resource_limits::raise_limits();
         let shares = resource_limits::descriptor_shares(limits, config.shards.len())?;
         let clients_max = shares.clients_max.min(config.clients_max);
+        let reserved_sockets = shares.reserved_sockets.min(config.reserved_sockets_max);
+        let sockets = SocketBudget::new(config.shards.len(), clients_max, reserved_sockets);
         let config = ExecutorConfig {
             clients_max,
             ..config
@@ -227,6 +235,7 @@ impl<C: Core + 'static> Executor<C> {
                     .try_clone()
                     .map_err(kernel_error("share the port"))?,
                 scheduler: Arc::clone(&scheduler),
+                sockets: Arc::clone(&sockets),
                 mailbox: Mailbox::new(MAILBOX_MESSAGES_MAX)
                     .map_err(kernel_error("make a mailbox"))?,
                 blocking_threads: blocking_threads.clone(),
@@ -350,7 +359,8 @@ impl<C: Core + 'static> ShardLaunch<C> {
             partial_bytes_max: self.config.partial_frames_bytes_max,
             frame_pause_ns: nanoseconds(self.config.frame_pause_max),
         };
-        let mut network = Network::new(self.shard, outgoing, limits, BootClock.now_ns());
+        let budget = Arc::clone(&self.sockets);
+        let mut network = Network::new(self.shard, outgoing, limits, budget, BootClock.now_ns());
         let sender = self.mailbox.sender();
         let reply =
             Arc::new(move |result| sender.force_send(MailboxMessage::HandshakeStep(result)));

@@ -123,7 +123,7 @@ fn a_connection_for_a_core_whose_mailbox_is_full_waits_for_it() {
 
 #[test]
 fn a_core_that_hangs_is_handed_no_more_sockets_than_it_has_descriptors_for() {
-    use crate::runtime::limits::{EVICTED_DESCRIPTORS, HANDED_SOCKETS_MAX};
+    use crate::runtime::limits::HANDED_SOCKETS_MAX;
     const CLIENTS_MAX: usize = 8;
     let server = Server::start(
         1,
@@ -143,13 +143,64 @@ fn a_core_that_hangs_is_handed_no_more_sockets_than_it_has_descriptors_for() {
         client
     };
     // Its share, and those that may wait at the first core.
-    let held = CLIENTS_MAX + PEERS_RESERVED + EVICTED_DESCRIPTORS + HANDED_SOCKETS_MAX;
+    let held = CLIENTS_MAX + PEERS_RESERVED + HANDED_SOCKETS_MAX;
     for _ in 0..held {
         // A client that has left still takes a descriptor here.
         let _client = knock();
         Client::stranger(server.address()).greet(&Hello::of_client(HelloKind::Admin, CLUSTER));
     }
     assert_eq!(knock().end(), b"");
+}
+
+/// New connections stay on the first core until their hello has arrived, so in a rush it needs most of the sockets.
+#[test]
+fn the_first_core_can_use_the_sockets_that_the_others_leave_unused() {
+    let config = ExecutorConfig {
+        clients_max: 1,
+        handshake_timeout: 10 * PATIENCE,
+        ..two_shards()
+    };
+    let server = Server::start(1, config);
+    let _go_on = hang(&server, SECOND);
+    let stranger = || Client::stranger(server.address());
+    let mut silent: Vec<Client> = (0..2 * PEERS_RESERVED).map(|_| stranger()).collect();
+    let operator = Hello::of_client(HelloKind::Admin, CLUSTER);
+    assert_eq!(stranger().greet(&operator).refusal, None);
+    assert_eq!(
+        silent[0].greet(&operator).refusal,
+        None,
+        "it was not evicted"
+    );
+}
+
+#[test]
+fn connections_for_a_hung_core_do_not_use_up_the_sockets_of_the_node() {
+    let config = ExecutorConfig {
+        clients_max: 1,
+        reserved_sockets_max: PEERS_RESERVED + 8,
+        ..two_shards()
+    };
+    let server = Server::start(1, config);
+    let _go_on = hang(&server, SECOND);
+    let hello = Hello {
+        to_shard: SECOND,
+        ..Hello::of_client(HelloKind::Client, CLUSTER)
+    };
+    let mut waiting = Vec::new();
+    for _ in 0..PEERS_RESERVED + 100 {
+        waiting.push(Client::stranger(server.address()));
+        waiting
+            .last_mut()
+            .unwrap()
+            .socket
+            .write_all(&hello.encode())
+            .unwrap();
+        let operator = Hello::of_client(HelloKind::Admin, CLUSTER);
+        assert_eq!(
+            Client::stranger(server.address()).greet(&operator).refusal,
+            None
+        );
+    }
 }
 
 #[test]

@@ -6,7 +6,7 @@
 //! * `Sibling`: a message from another shard of the node.
 //! * `Socket`: a connection that another core has accepted, and *hands over* to this core.
 //! * `JobAnswer`: the result of a blocking call on a helper thread.
-//! * `HandshakeStep`: a result from the thread that computes TLS handshakes.
+//! * `HandshakeStep`: a result from a thread that computes TLS handshakes.
 //! * `Visit`: a closure to run on the shard, from any thread.
 //!
 //! Sibling messages, sockets and visits that arrive while the shard is still starting are buffered until it is ready.
@@ -20,9 +20,7 @@ use super::core_loop::{CoreLoop, LoopParts, Stage};
 use super::mailbox_message::MailboxMessage;
 use crate::runtime::clock::{BootClock, nanoseconds};
 use crate::runtime::core_trait::Core;
-use crate::runtime::limits::{
-    HANDED_SOCKETS_MAX, MAILBOX_MESSAGES_MAX, MESSAGES_PER_TURN_MAX, MESSAGES_TIME_MAX,
-};
+use crate::runtime::limits::{MAILBOX_MESSAGES_MAX, MESSAGES_PER_TURN_MAX, MESSAGES_TIME_MAX};
 use crate::runtime::sockets::handed_socket::HandedSocket;
 use crate::runtime::sockets::network::CoreContext;
 use margay_engine::shard::Clock;
@@ -57,8 +55,7 @@ impl<C: Core + 'static> CoreLoop<C> {
     }
 
     /// Hands the connections that are meant for other shards over to their cores. If a destination cannot take a
-    /// socket, the socket is kept for a retry. If `HANDED_SOCKETS_MAX` sockets are kept already, the connection is
-    /// refused instead.
+    /// socket, the socket is kept for a retry. If that would take too many sockets, the connection is refused instead.
     pub(crate) fn hand_sockets_over(&mut self, now_ns: u64) {
         let LoopParts {
             network, shards, ..
@@ -68,9 +65,9 @@ impl<C: Core + 'static> CoreLoop<C> {
         }
         for (to, handed) in std::mem::take(&mut network.handovers) {
             if let Err(MailboxMessage::Socket(handed)) =
-                shards.send_socket(to, handed, network.sockets_max())
+                shards.send_socket(to, handed, network.handed_sockets_max())
             {
-                if network.handovers.len() < HANDED_SOCKETS_MAX {
+                if network.can_keep_handover() {
                     network.handovers.push_back((to, handed));
                 } else {
                     network.on_handover_refused(&handed, now_ns);
@@ -134,7 +131,7 @@ impl<C: Core + 'static> CoreLoop<C> {
         match (&self.stage, &mut self.core) {
             (Stage::Running, Some(core)) => {
                 network.on_handed_socket(ring, handed, &mut CoreContext { core, now_ns });
-                // Publish the number of connections now, because this core might hang before its next tick publishes
+                // Publish the number of clients now, because this core might hang before its next tick publishes
                 // it. Other cores use the number to decide whether to hand over more sockets.
                 counters.set_connections(network.connection_count(), network.client_count());
             }

@@ -54,9 +54,9 @@ impl<C> Shards<C> {
 
     /// Puts an accepted socket into the mailbox of the shard `to`. The socket is dropped if there is no such shard.
     ///
-    /// The shard may have at most `sockets_max` sockets, counting both its connections and the sockets in its mailbox.
-    /// Without this limit, sockets for a hung shard would use up the descriptors that the other shards need for their
-    /// logs.
+    /// The shard may have at most `sockets_max` sockets, counting both its clients and the sockets in its mailbox.
+    /// Without this limit, sockets for a hung shard would use up the budget that the other shards need for their
+    /// connections.
     ///
     /// # Errors
     /// Returns the message that contains the socket, if the shard has reached that limit or its mailbox is full.
@@ -74,7 +74,7 @@ impl<C> Shards<C> {
         let Some(counters) = self.counters.get(usize::from(to.number())) else {
             return Ok(());
         };
-        let sent = match counters.add_handed_socket() + counters.connections() < sockets_max {
+        let sent = match counters.add_handed_socket() + counters.clients() < sockets_max {
             true => self.send(to, message),
             false => Err(message),
         };

@@ -13,7 +13,7 @@ use nix::sys::signal::{SigSet, SigmaskHow};
 use rustix::process::{Resource, getrlimit};
 use std::alloc::{GlobalAlloc, Layout};
 use std::cell::Cell;
-use std::sync::atomic::{AtomicIsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicIsize, AtomicUsize, Ordering::Relaxed};
 use std::thread;
 use std::time::Duration;
 
@@ -21,13 +21,34 @@ use std::time::Duration;
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Allocator;
 
-/// Each thread keeps a local balance of allocated minus freed bytes. The thread adds its balance to the process-wide
-/// count when the absolute value exceeds this limit.
+/// Each thread keeps a local balance of allocated minus freed bytes. The thread adds its balance to its element of
+/// `ALLOCATED_BYTES` when the absolute value exceeds this limit.
 const UNCOUNTED_BYTES_MAX: isize = 64 << 10;
-static ALLOCATED_BYTES: AtomicIsize = AtomicIsize::new(0);
+
+/// A part of the count of allocated bytes, on a cache line of its own. It is negative if its threads have freed more
+/// than they allocated.
+#[repr(align(128))]
+struct CountStripe(AtomicIsize);
+
+/// The allocated bytes are the sum of these stripes. Each large allocation updates the count, so with a single counter
+/// all shards would compete for one cache line. Threads share a stripe only once more than 256 have been started.
+static ALLOCATED_BYTES: [CountStripe; 256] = [const { CountStripe(AtomicIsize::new(0)) }; 256];
+/// The number of threads that have been assigned a stripe.
+static STRIPED_THREADS: AtomicUsize = AtomicUsize::new(0);
 thread_local! {
     /// This thread's balance that is not yet included in `ALLOCATED_BYTES`.
     static UNCOUNTED_BYTES: Cell<isize> = const { Cell::new(0) };
+    static OWN_STRIPE: Cell<Option<&'static CountStripe>> = const { Cell::new(None) };
+}
+
+/// Moves this thread's balance to its stripe.
+#[cold]
+fn publish_balance() {
+    let next_stripe =
+        || &ALLOCATED_BYTES[STRIPED_THREADS.fetch_add(1, Relaxed) % ALLOCATED_BYTES.len()];
+    let stripe = OWN_STRIPE.get().unwrap_or_else(next_stripe);
+    OWN_STRIPE.set(Some(stripe));
+    stripe.0.fetch_add(UNCOUNTED_BYTES.replace(0), Relaxed);
 }
 
 /// Counts an allocation, or a deallocation if `bytes` is negative.
@@ -36,7 +57,7 @@ fn count_bytes(bytes: isize) {
     let sum = UNCOUNTED_BYTES.get().wrapping_add(bytes);
     UNCOUNTED_BYTES.set(sum);
     if sum.unsigned_abs() > UNCOUNTED_BYTES_MAX.cast_unsigned() {
-        ALLOCATED_BYTES.fetch_add(UNCOUNTED_BYTES.replace(0), Relaxed);
+        publish_balance();
     }
 }
 
@@ -73,7 +94,8 @@ unsafe impl GlobalAlloc for Allocator {
 
 /// Returns the approximate number of allocated bytes. Returns zero in a program that uses another allocator.
 pub(super) fn allocated_bytes() -> u64 {
-    u64::try_from(ALLOCATED_BYTES.load(Relaxed)).unwrap_or(0)
+    let stripes = ALLOCATED_BYTES.iter().map(|it| it.0.load(Relaxed));
+    u64::try_from(stripes.fold(0, isize::wrapping_add)).unwrap_or(0)
 }
 
 /// The id of mimalloc's option `mi_option_purge_delay`. The option sets how many milliseconds memory stays free before

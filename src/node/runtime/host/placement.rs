@@ -65,6 +65,17 @@ impl HostCores {
         is_quota_tight.then_some("they would use up the quota of the control group")
     }
 
+    /// Returns how many cores the shards leave to other threads. A shard on a core outside of `allowed`, such as an
+    /// isolated core, takes none of them.
+    #[must_use]
+    pub fn count_without_shard(&self, shards: &[ShardPlacement]) -> usize {
+        let taken = shards.iter().filter(|shard| match shard {
+            ShardPlacement::Core(core) => self.allowed.contains(core),
+            ShardPlacement::Anywhere => true,
+        });
+        self.quota.saturating_sub(taken.count())
+    }
+
     /// Reads the cores and the quota of this process from the kernel.
     pub fn detect() -> Self {
         let allowed = allowed_cores();
@@ -153,6 +164,20 @@ mod tests {
         for wrong in ["", "a", "3-1", "0-99999999"] {
             assert_eq!(parse_core_list(wrong), None, "{wrong}");
         }
+    }
+
+    #[test]
+    fn the_cores_without_a_shard_are_counted_within_the_quota() {
+        use ShardPlacement::{Anywhere, Core};
+        let host = |quota| HostCores {
+            allowed: (0..8).collect(),
+            quota,
+            isolated: vec![8],
+            can_pin: |_| true,
+        };
+        assert_eq!(host(8).count_without_shard(&[Core(1), Core(2), Core(8)]), 6);
+        assert_eq!(host(4).count_without_shard(&[Anywhere; 3]), 1);
+        assert_eq!(host(4).count_without_shard(&[Anywhere; 9]), 0);
     }
 
     #[test]

@@ -3,8 +3,8 @@
 
 use crate::runtime::error::RuntimeError;
 use crate::runtime::limits::{
-    CLIENTS_MAX, EVICTED_DESCRIPTORS, PEERS_RESERVED, PROCESS_DESCRIPTORS, SEGMENT_DESCRIPTORS_MIN,
-    SHARD_DESCRIPTORS,
+    CLIENTS_MAX, EVICTED_DESCRIPTORS, FULLY_RESERVED_SHARDS, PEERS_RESERVED, PEERS_RESERVED_MIN,
+    PROCESS_DESCRIPTORS, SEGMENT_DESCRIPTORS_MIN, SHARD_DESCRIPTORS,
 };
 use margay_engine::limits::{SEGMENTS_MAX, WRITE_UNIT_BYTES};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -33,18 +33,21 @@ pub fn raise_limits() -> ProcessLimits {
     }
 }
 
-/// One shard's share of the limit on open files.
+/// The shares of the limit on open files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DescriptorShares {
-    /// The maximum number of clients that the shard accepts.
+    /// The maximum number of clients that each shard accepts.
     pub clients_max: usize,
-    /// The maximum number of segments in the shard's log. Each segment is an open file.
+    /// The maximum number of segments in each shard's log. Each segment is an open file.
     pub segments_max: usize,
+    /// The number of sockets that the node as a whole has beyond those of its clients.
+    pub reserved_sockets: usize,
 }
 
-/// Divides the file descriptors between the log segments and the clients of `shard_count` shards. Each shard first gets
-/// its minimum. Of its spare descriptors, half go to segments (up to `SEGMENTS_MAX`), and the rest to clients (up to
-/// `CLIENTS_MAX`).
+/// Divides the file descriptors among the log segments, the clients and the reserved sockets of `shard_count` shards.
+/// Each of these first gets its minimum. Up to an eighth of the spare descriptors then completes the reserve
+/// (`PEERS_RESERVED` per shard). Of the remainder, half go to segments (up to `SEGMENTS_MAX`), and the rest to clients
+/// (up to `CLIENTS_MAX`).
 ///
 /// Connections must never use up the descriptors that files need, because the node stops if a log cannot open a file.
 ///
@@ -68,22 +71,27 @@ pub fn descriptor_shares_reserving(
     reserved: usize,
 ) -> Result<DescriptorShares, RuntimeError> {
     let shards = shard_count.max(1) as u64;
-    let fixed = (SHARD_DESCRIPTORS + PEERS_RESERVED + EVICTED_DESCRIPTORS) as u64;
-    let shard_min = fixed + SEGMENT_DESCRIPTORS_MIN as u64 + CLIENTS_MIN;
-    let needed = (PROCESS_DESCRIPTORS + reserved) as u64 + shards * shard_min;
+    let further_shards = shards.saturating_sub(FULLY_RESERVED_SHARDS as u64);
+    let optional_sockets = further_shards * (PEERS_RESERVED - PEERS_RESERVED_MIN) as u64;
+    let sockets_min = shards * PEERS_RESERVED as u64 - optional_sockets;
+    let shard_min = (SHARD_DESCRIPTORS + SEGMENT_DESCRIPTORS_MIN) as u64 + CLIENTS_MIN;
+    let node_min = (PROCESS_DESCRIPTORS + EVICTED_DESCRIPTORS + reserved) as u64 + sockets_min;
+    let needed = node_min + shards * shard_min;
     let Some(spare) = limits.descriptors.checked_sub(needed) else {
         return Err(RuntimeError::TooFewDescriptors {
             available: limits.descriptors,
             needed,
         });
     };
-    let per_shard = spare / shards;
+    let added_sockets = optional_sockets.min(spare / 8);
+    let per_shard = (spare - added_sockets) / shards;
     let segments = (SEGMENT_DESCRIPTORS_MIN as u64 + per_shard / 2).min(SEGMENTS_MAX as u64);
     let clients = CLIENTS_MIN + per_shard - (segments - SEGMENT_DESCRIPTORS_MIN as u64);
     let to_usize = |count: u64| usize::try_from(count).unwrap_or(usize::MAX);
     Ok(DescriptorShares {
         clients_max: to_usize(clients).min(CLIENTS_MAX),
         segments_max: to_usize(segments),
+        reserved_sockets: to_usize(sockets_min + added_sockets),
     })
 }
 
@@ -114,6 +122,20 @@ mod tests {
     }
 
     #[test]
+    fn sixty_four_shards_fit_into_twenty_thousand_descriptors() {
+        let shares = |descriptors| {
+            let limits = ProcessLimits {
+                locked_memory_bytes: None,
+                descriptors,
+            };
+            descriptor_shares_reserving(limits, 64, 200).unwrap()
+        };
+        assert_eq!(shares(20_000).clients_max, 40);
+        assert_eq!(shares(20_000).reserved_sockets, 3_379);
+        assert_eq!(shares(1 << 20).reserved_sockets, 64 * PEERS_RESERVED);
+    }
+
+    #[test]
     fn segments_and_clients_share_the_descriptors_that_are_left() {
         let limits = |descriptors| ProcessLimits {
             locked_memory_bytes: None,
@@ -122,13 +144,13 @@ mod tests {
         let plenty = descriptor_shares(limits(1 << 20), 1).unwrap();
         assert_eq!(plenty.clients_max, CLIENTS_MAX);
         assert_eq!(plenty.segments_max, SEGMENTS_MAX);
-        for shards in 1..4 {
-            let needed = 32 + 496 * shards as u64;
+        for (shards, needed) in [(1, 528), (2, 992), (4, 1_920), (5, 2_160), (64, 16_320)] {
             assert!(descriptor_shares(limits(needed - 1), shards).is_err());
-            for descriptors in [needed, needed + 1, needed + 777, 20_000] {
+            for descriptors in [needed, needed + 1, needed + 777, 20_000, 1 << 20] {
                 let shares = descriptor_shares(limits(descriptors), shards).unwrap();
-                let per_shard = shares.clients_max + shares.segments_max + 64 + 256 + 32;
-                assert!(32 + per_shard * shards <= usize::try_from(descriptors).unwrap());
+                let per_shard = shares.clients_max + shares.segments_max + 64;
+                let used = 32 + 32 + shares.reserved_sockets + per_shard * shards;
+                assert!(used <= usize::try_from(descriptors).unwrap());
                 assert!(shares.clients_max >= 16 && shares.segments_max >= 128);
             }
         }

@@ -1,24 +1,29 @@
-//! Runs the TLS handshakes of all shards (the node's event loop threads) on a separate thread.
+//! Runs the TLS handshakes of all shards (the node's event loop threads) on separate threads.
 //!
-//! A signature can take milliseconds, and any unauthenticated client can make the node compute one. On a shard's
-//! thread, a flood of handshakes would delay all other work. So a shard queues the received handshake bytes as a
-//! *step*, and gets the result back through a callback.
+//! Any unauthenticated client can make the node compute a signature, which is expensive. On a shard's thread, a flood
+//! of handshakes would delay all other work. So a shard queues the received handshake bytes as a *step*, and gets the
+//! result back through a callback.
 //!
-//! Steps of handshakes that are already in progress go first. Among new handshakes, the newest goes first. If the
-//! oldest went first, then during a flood every handshake would time out before it was served.
+//! After a restart, thousands of clients may connect at once, and none of them can be served until the nodes have
+//! connected to each other. So the steps are taken in this order:
+//!
+//! 1. Steps of handshakes in progress, those with other nodes (*peers*) first. Finishing these handshakes first ensures
+//!    that the work which they have already cost is not wasted.
+//! 2. New handshakes of peers.
+//! 3. New handshakes of clients.
+//!
+//! Among new handshakes, the newest goes first. If the oldest went first, then during a flood every handshake would
+//! time out before it was served.
 
-use crate::runtime::clock::BootClock;
 use crate::runtime::limits::HANDSHAKE_STEPS_MAX;
 use crate::runtime::slots::Key;
-use margay_engine::shard::Clock;
 use margay_tls::{Certificate, Failure, Stream};
 use std::collections::VecDeque;
 use std::fmt;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, Weak};
-use std::time::Duration;
 
-/// The longest time for which the idle thread sleeps. It then checks whether the queue still has an owner.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
+/// Why the mutex of the queues cannot be poisoned.
+const NOT_POISONED: &str = "no thread panics while it moves a step";
 
 /// A callback that delivers the result of a step to the shard that queued the step.
 pub(crate) type ReplyFn = Arc<dyn Fn(Box<StepResult>) + Send + Sync>;
@@ -35,9 +40,10 @@ pub(crate) struct HandshakeStep {
     /// Whether this step starts a new handshake. That is the case if the connection is incoming, and this node has not
     /// answered its first TLS messages (its first *flight*) yet.
     pub(crate) is_first_flight: bool,
-    /// The deadline for starting this step. After the deadline, the step is skipped, because its connection has timed
-    /// out by then.
-    pub(crate) deadline_ns: u64,
+    /// Whether this node has dialed the connection, or the other side claims to be a node.
+    pub(crate) is_peer: bool,
+    /// A reference to a value that the connection owns. It shows whether the connection still exists.
+    pub(crate) connection: Weak<()>,
     pub(crate) reply: ReplyFn,
 }
 
@@ -55,76 +61,113 @@ pub(crate) struct StepResult {
     pub(crate) plaintext: Vec<u8>,
 }
 
+/// The steps that wait for a thread. The fields are in the order in which they are served.
 #[derive(Default)]
 struct Queues {
-    /// The steps of incoming handshakes that are in progress, and all steps of outgoing handshakes.
-    in_progress: VecDeque<HandshakeStep>,
-    /// The steps for which `is_first_flight` is set.
-    first_flights: VecDeque<HandshakeStep>,
+    peers_in_progress: VecDeque<HandshakeStep>,
+    clients_in_progress: VecDeque<HandshakeStep>,
+    new_peers: VecDeque<HandshakeStep>,
+    new_clients: VecDeque<HandshakeStep>,
+    /// Whether the `HandshakeQueue` has been dropped, which ends the threads.
+    is_closed: bool,
 }
 
-/// The queue of TLS handshake steps that wait for the handshake thread. All shards of a node share it.
-#[derive(Default)]
-pub struct HandshakeQueue {
-    queues: Mutex<Queues>,
-    has_steps: Condvar,
-}
-
-impl fmt::Debug for HandshakeQueue {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_struct("Handshakes").finish_non_exhaustive()
-    }
-}
-
-impl HandshakeQueue {
-    fn queues(&self) -> MutexGuard<'_, Queues> {
-        self.queues
-            .lock()
-            .expect("nobody panics while it moves a step")
-    }
-
-    /// Queues a step. If its queue is full, the oldest step in that queue is dropped. A dropped step gets no result, so
-    /// its connection is closed when its handshake times out.
-    pub(crate) fn push(&self, step: HandshakeStep) {
-        let mut queues = self.queues();
-        let queue = match step.is_first_flight {
-            true => &mut queues.first_flights,
-            false => &mut queues.in_progress,
+impl Queues {
+    fn push(&mut self, step: HandshakeStep) {
+        let queue = match (step.is_first_flight, step.is_peer) {
+            (false, true) => &mut self.peers_in_progress,
+            (false, false) => &mut self.clients_in_progress,
+            (true, true) => &mut self.new_peers,
+            (true, false) => &mut self.new_clients,
         };
         if queue.len() >= HANDSHAKE_STEPS_MAX {
             queue.pop_front();
         }
         queue.push_back(step);
-        self.has_steps.notify_one();
     }
 
-    /// Takes the step with the highest priority. Returns `None` if no step arrives within `IDLE_TIMEOUT`.
-    fn take(&self) -> Option<HandshakeStep> {
-        let is_idle = |it: &mut Queues| it.in_progress.is_empty() && it.first_flights.is_empty();
-        let waited = self
-            .has_steps
-            .wait_timeout_while(self.queues(), IDLE_TIMEOUT, is_idle);
-        let (mut queues, _) = waited.ok()?;
-        queues
-            .in_progress
+    fn pop(&mut self) -> Option<HandshakeStep> {
+        self.peers_in_progress
             .pop_front()
-            .or_else(|| queues.first_flights.pop_back())
+            .or_else(|| self.clients_in_progress.pop_front())
+            .or_else(|| self.new_peers.pop_back())
+            .or_else(|| self.new_clients.pop_back())
+    }
+}
+
+/// The state that the shards share with the handshake threads.
+#[derive(Default)]
+struct SharedQueues {
+    queues: Mutex<Queues>,
+    has_changed: Condvar,
+}
+
+impl SharedQueues {
+    fn lock(&self) -> MutexGuard<'_, Queues> {
+        self.queues.lock().expect(NOT_POISONED)
     }
 
-    /// Processes handshake steps on the calling thread, until all other owners of the queue have dropped it.
-    pub fn serve(handshakes: &Weak<Self>) {
-        while let Some(handshakes) = handshakes.upgrade() {
-            if let Some(step) = handshakes
-                .take()
-                .filter(|it| it.deadline_ns > BootClock.now_ns())
-            {
-                step.run();
+    /// Waits for a step, and takes the one with the highest priority. Returns `None` once the queues are closed.
+    fn take(&self) -> Option<HandshakeStep> {
+        let mut queues = self.lock();
+        while !queues.is_closed {
+            if let Some(step) = queues.pop() {
+                return Some(step);
+            }
+            queues = self.has_changed.wait(queues).expect(NOT_POISONED);
+        }
+        None
+    }
+}
+
+/// The queue of TLS handshake steps that wait for a handshake thread. All shards of a node share it.
+#[derive(Default)]
+pub struct HandshakeQueue(Arc<SharedQueues>);
+
+impl fmt::Debug for HandshakeQueue {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter
+            .debug_struct("HandshakeQueue")
+            .finish_non_exhaustive()
+    }
+}
+
+impl HandshakeQueue {
+    /// Queues a step. If its queue is full, the oldest step in that queue is dropped. A dropped step gets no result, so
+    /// its connection is closed when its handshake times out.
+    pub(crate) fn push(&self, step: HandshakeStep) {
+        self.0.lock().push(step);
+        self.0.has_changed.notify_one();
+    }
+
+    /// Returns the function that a handshake thread runs. It processes steps until this queue is dropped. Any number of
+    /// threads can serve one queue.
+    pub fn worker(&self) -> impl FnOnce() + Send + use<> {
+        let shared = Arc::clone(&self.0);
+        move || {
+            while let Some(step) = shared.take() {
+                if step.is_wanted() {
+                    step.run();
+                }
             }
         }
     }
 }
 
+impl Drop for HandshakeQueue {
+    fn drop(&mut self) {
+        self.0.lock().is_closed = true;
+        self.0.has_changed.notify_all();
+    }
+}
+
 impl HandshakeStep {
+    /// Returns whether the step is still worth running. A new handshake is not, if its connection has closed. A later
+    /// step is run even then, because it may contain an alert with the reason why the other side has closed.
+    fn is_wanted(&self) -> bool {
+        !self.is_first_flight || self.connection.strong_count() > 0
+    }
+
     /// Feeds the received records to the TLS session, and passes the result to the callback `reply`.
     fn run(self) {
         let (mut stream, mut records, mut plaintext) = (self.stream, Vec::new(), Vec::new());
@@ -148,28 +191,88 @@ mod tests {
     use super::*;
     use margay_tls::issue::{Authority, valid_for};
     use margay_tls::{Credentials, Files, Usage};
+    use std::sync::Barrier;
+    use std::sync::mpsc::channel;
+    use std::time::Duration;
 
-    #[test]
-    fn steps_in_progress_go_first_then_the_newest_and_overflow_drops_the_oldest() {
-        let (_, issued) = Authority::create("any", valid_for(IDLE_TIMEOUT)).unwrap();
+    /// Returns a function that makes the step with the given number, for a connection that has closed.
+    fn steps() -> impl Fn(u64, bool, bool) -> HandshakeStep {
+        let (_, issued) = Authority::create("any", valid_for(Duration::from_hours(1))).unwrap();
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, issued.certificate_pem + &issued.key_pem).unwrap();
         let files = Files::new(None, file.path().into(), file.path().into());
         let credentials = Arc::new(Credentials::read(&files, Usage::Client).unwrap());
-        let (handshakes, last) = (HandshakeQueue::default(), HANDSHAKE_STEPS_MAX as u64 + 1);
+        move |number, is_first_flight, is_peer| HandshakeStep {
+            key: Key::from_number(number),
+            remote: String::new(),
+            stream: Stream::accept(Arc::clone(&credentials)).unwrap(),
+            records: Vec::new(),
+            is_first_flight,
+            is_peer,
+            connection: Weak::new(),
+            reply: Arc::new(drop),
+        }
+    }
+
+    fn order(mut queues: Queues) -> Vec<u64> {
+        std::iter::from_fn(|| queues.pop())
+            .map(|it| it.key.number())
+            .collect()
+    }
+
+    #[test]
+    fn steps_in_progress_go_first_and_peers_go_before_clients() {
+        let (step, mut queues) = (steps(), Queues::default());
+        for (number, is_first_flight, is_peer) in [
+            (3, true, true),
+            (4, true, false),
+            (2, false, false),
+            (1, false, true),
+        ] {
+            queues.push(step(number, is_first_flight, is_peer));
+        }
+        assert_eq!(order(queues), [1, 2, 3, 4]);
+    }
+
+    #[test]
+    fn the_newest_handshake_goes_first_and_overflow_drops_the_oldest_of_its_own_queue() {
+        let (step, mut queues, last) = (steps(), Queues::default(), HANDSHAKE_STEPS_MAX as u64 + 1);
         for number in 0..=last {
-            handshakes.push(HandshakeStep {
-                key: Key::from_number(0),
-                remote: String::new(),
-                stream: Stream::accept(Arc::clone(&credentials)).unwrap(),
-                records: Vec::new(),
-                is_first_flight: number > 0,
-                deadline_ns: number,
-                reply: Arc::new(drop),
+            queues.push(step(number, true, number == 0));
+        }
+        assert!(
+            order(queues)
+                .into_iter()
+                .eq([0].into_iter().chain((2..=last).rev()))
+        );
+    }
+
+    #[test]
+    fn threads_work_at_the_same_time_skip_closed_connections_and_end_with_the_queue() {
+        let (step, queue, open) = (steps(), HandshakeQueue::default(), Arc::new(()));
+        let (together, (sender, results)) = (Arc::new(Barrier::new(2)), channel());
+        let reply: ReplyFn = Arc::new(move |result| {
+            together.wait();
+            sender.send(result.key.number()).unwrap();
+        });
+        // The newest step is taken first, and its connection has closed.
+        for (number, connection) in [
+            (1, Arc::downgrade(&open)),
+            (2, Arc::downgrade(&open)),
+            (3, Weak::new()),
+        ] {
+            let reply = Arc::clone(&reply);
+            queue.push(HandshakeStep {
+                connection,
+                reply,
+                ..step(number, true, false)
             });
         }
-        assert_eq!(handshakes.queues().first_flights.len(), HANDSHAKE_STEPS_MAX);
-        let order = (0..last).map(|_| handshakes.take().unwrap().deadline_ns);
-        assert!(order.eq([0].into_iter().chain((2..=last).rev())));
+        let threads = [(); 2].map(|()| std::thread::spawn(queue.worker()));
+        let mut numbers = [(); 2].map(|()| results.recv_timeout(Duration::from_mins(1)).unwrap());
+        numbers.sort_unstable();
+        assert_eq!(numbers, [1, 2]);
+        drop(queue);
+        threads.into_iter().for_each(|it| it.join().unwrap());
     }
 }

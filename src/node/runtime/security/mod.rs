@@ -3,7 +3,7 @@
 //!
 //! * `Security::store` has the certificates. `host::certificates` reloads them when their files change, and new
 //!   connections then use the new certificates.
-//! * `handshakes` runs the expensive steps of TLS handshakes on a separate thread.
+//! * `handshakes` runs the expensive steps of TLS handshakes on separate threads.
 //! * `plaintext_hosts` records which hosts still connect without TLS.
 
 pub mod handshakes;
@@ -27,7 +27,7 @@ pub struct Security {
     pub mode: SecurityMode,
     /// The node's certificates and trusted certificate authorities.
     pub store: Arc<Store>,
-    pub handshakes: Arc<HandshakeQueue>,
+    pub handshakes: HandshakeQueue,
     pub(crate) plaintext_hosts: Arc<PlaintextHosts>,
     /// The names, as given in their certificates, of the clients that have unlimited access.
     administrators: Vec<String>,
@@ -51,7 +51,7 @@ impl Security {
         Ok(Self {
             mode: config.mode,
             store: Arc::new(Store::open(config.files(), Usage::Node)?),
-            handshakes: Arc::default(),
+            handshakes: HandshakeQueue::default(),
             plaintext_hosts: Arc::default(),
             administrators: config.administrators.clone(),
         })

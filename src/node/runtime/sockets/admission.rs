@@ -2,62 +2,75 @@
 //! closed at the limit.
 //!
 //! A connection's first message, the *hello*, identifies the sender as a client, an operator (`HelloKind::Admin`) or a
-//! peer (a shard of another node). The shard has `clients_max + PEERS_RESERVED` connection slots:
+//! peer (a shard of another node).
 //!
-//! * Clients and operators share `clients_max` slots. Further clients are refused with an error code.
-//! * The other `PEERS_RESERVED` slots are for peers, and for connections whose hello has not arrived yet.
-//! * Operators may take `OPERATORS_RESERVED` of those reserved slots, so that they can diagnose a full node.
+//! * Each shard admits `clients_max` clients and operators. Further clients are refused with an error code.
+//! * Operators may exceed that limit by `OPERATORS_RESERVED`, so that they can diagnose a full node.
+//! * Peers, and connections whose hello has not arrived yet, are limited only by the node's `SocketBudget`. They can
+//!   use its reserve, and the sockets that the clients of all shards leave unused.
 //!
-//! If all slots are taken, a new connection evicts a *silent* one, which has sent no hello or is already closing.
-//! Without this eviction, hosts that connect and send nothing could lock peers out. If nothing can be evicted, the new
-//! connection is closed.
+//! When the budget is used up, a new connection evicts a *silent* one, which has sent no hello or is already closing.
+//! Without this eviction, hosts that connect and send nothing could lock peers out. A shard can evict only its own
+//! connections. So a connection that is handed over to another shard may evict one there, too.
 
 use super::connection::{PartialHello, Phase};
 use super::network::{CoreContext, Network};
 use super::notice::NoticeKind;
+use super::socket_budget::SocketPermit;
 use crate::runtime::core_trait::Core;
 use crate::runtime::limits::{
-    EARLY_SOCKETS_MAX, EVICTED_DESCRIPTORS, OPERATORS_RESERVED, PEERS_RESERVED,
+    CLIENTS_MAX, EARLY_SOCKETS_MAX, HANDED_SOCKETS_MAX, OPERATORS_RESERVED, PEERS_RESERVED,
 };
 use crate::runtime::slots::Key;
 use margay_wire::HelloKind;
 
 impl Network {
-    /// Returns whether a new connection may be added. If all slots are taken, logs a warning and tries to evict a
-    /// silent connection.
+    /// Returns a permit for a connection that was just accepted, and evicts another connection if sockets are short.
+    /// Logs a warning and returns `None` if the node has no socket left.
     ///
-    /// An evicted connection keeps its descriptor until the kernel has completed its operations. So nothing is evicted
-    /// once the number of sockets has reached `sockets_max`.
-    pub(crate) fn make_slot<C: Core>(&mut self, context: &mut CoreContext<'_, C>) -> bool {
-        let taken = self.connections.len() + self.handovers.len();
-        let slots_max = self.limits.clients_max + PEERS_RESERVED;
-        if taken < slots_max {
-            return true;
+    /// An evicted connection keeps its descriptor until the kernel has completed its operations. So an eviction would
+    /// not help a connection that gets no permit.
+    pub(crate) fn admit_socket<C: Core>(
+        &mut self,
+        context: &mut CoreContext<'_, C>,
+    ) -> Option<SocketPermit> {
+        let permit = self.budget.permit_accepted();
+        match permit {
+            Some(_) => self.evict_if_full(context),
+            None => self.log_full("no socket is left for another connection", context.now_ns),
         }
-        let has_spare_descriptor = taken < self.sockets_max();
-        let victim = has_spare_descriptor
-            .then(|| self.connection_to_evict())
-            .flatten();
-        let (text, has_evicted) = match victim {
-            Some(key) => (
-                format!("closed {}, which was silent", self.remote_label(key)),
-                true,
-            ),
-            None => ("none of the others is silent".to_owned(), false),
-        };
-        let text = format!("{} clients at most; {text}", self.limits.clients_max);
-        self.notices
-            .log(NoticeKind::TooManyConnections, context.now_ns, &text);
-        if let Some(key) = victim {
-            self.close(key, context);
-        }
-        has_evicted
+        permit
     }
 
-    /// Returns the number of file descriptors that this shard may use for sockets. It includes an allowance for evicted
-    /// connections on which the kernel still has operations in flight.
-    pub(crate) fn sockets_max(&self) -> usize {
-        self.limits.clients_max + PEERS_RESERVED + EVICTED_DESCRIPTORS
+    /// Closes this shard's oldest silent connection, if there is one, and if a new connection needs its place. That is
+    /// the case if the node's sockets are short. It is also the case if this shard has as many connections as any shard
+    /// may have, which bounds the memory of unauthenticated connections when descriptors are plentiful.
+    pub(crate) fn evict_if_full<C: Core>(&mut self, context: &mut CoreContext<'_, C>) {
+        let is_full =
+            self.budget.needs_eviction() || self.connections.len() >= CLIENTS_MAX + PEERS_RESERVED;
+        if let Some(key) = is_full.then(|| self.connection_to_evict()).flatten() {
+            let outcome = format!("closed {}, which was silent", self.remote_label(key));
+            self.log_full(&outcome, context.now_ns);
+            self.close(key, context);
+        }
+    }
+
+    fn log_full(&mut self, outcome: &str, now_ns: u64) {
+        let text = format!("{} clients at most; {outcome}", self.limits.clients_max);
+        self.notices
+            .log(NoticeKind::TooManyConnections, now_ns, &text);
+    }
+
+    /// Returns how many sockets another shard may have, counting its clients and the sockets in its mailbox, before
+    /// this shard stops handing sockets over to it.
+    pub(crate) fn handed_sockets_max(&self) -> usize {
+        self.limits.clients_max + PEERS_RESERVED
+    }
+
+    /// Returns whether one more socket may wait here because its target shard cannot take it. None may wait while the
+    /// node's sockets are short, or else the connections for a hung shard would keep out those for the other shards.
+    pub(crate) fn can_keep_handover(&self) -> bool {
+        self.handovers.len() < HANDED_SOCKETS_MAX && !self.budget.needs_eviction()
     }
 
     /// Returns whether one more socket may wait for this shard to finish starting. `waiting` is the number of sockets

@@ -8,6 +8,7 @@
 
 use super::connection::{Connection, PartialHello, Phase};
 use super::network::{CoreContext, Network};
+use super::partial_frames::SplitterMemory;
 use super::peer_link::PeerLinks;
 use super::tcp_state;
 use crate::runtime::clock::nanoseconds;
@@ -110,7 +111,8 @@ impl Network {
             Phase::Client => {
                 self.clients -= 1;
                 let splitter = std::mem::take(&mut connection.splitter);
-                self.partial_bytes -= splitter.partial_bytes();
+                self.splitter_totals
+                    .replace(SplitterMemory::of(&splitter), SplitterMemory::default());
                 context.core.on_client_closed(self.connection_id(key));
             }
             Phase::Peer(peer) => {

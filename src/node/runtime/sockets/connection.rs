@@ -17,6 +17,7 @@
 //! hello.
 
 use super::handed_socket::Handover;
+use super::socket_budget::SocketPermit;
 use super::tls::TlsConnection;
 use crate::runtime::kernel::listener;
 use crate::runtime::kernel::operation::Descriptor;
@@ -97,6 +98,7 @@ pub(crate) struct PartialFrame {
 /// A socket and the state of its connection.
 pub(crate) struct Connection {
     pub(crate) socket: Descriptor,
+    pub(crate) permit: SocketPermit,
     /// The address of the other side. It is saved because the kernel no longer reports it after a disconnect. It is
     /// `None` if this node dialed, or if an accepted socket was already disconnected.
     pub(crate) remote: Option<SocketAddr>,
@@ -127,10 +129,11 @@ pub(crate) struct Connection {
 
 impl Connection {
     /// Creates a connection that starts in `phase`.
-    pub(crate) fn new(socket: Descriptor, phase: Phase) -> Self {
+    pub(crate) fn new(socket: Descriptor, permit: SocketPermit, phase: Phase) -> Self {
         Self {
             remote: listener::remote_address(&socket),
             socket,
+            permit,
             phase,
             splitter: Splitter::default(),
             // Every new connection already has a deadline: the timeout for its hello.

@@ -11,6 +11,7 @@ use super::hello_validation;
 use super::network::{CoreContext, Network};
 use super::notice::NoticeKind;
 use super::peer_link::{DueDial, LookupUse};
+use super::socket_budget::SocketPermit;
 use crate::runtime::cold::blocking_threads::{Job, JobAnswer};
 use crate::runtime::cold::io::ColdIo;
 use crate::runtime::core_trait::{Core, Identity};
@@ -121,8 +122,12 @@ impl Network {
 
     /// Creates a socket and calls `dial`. If no socket can be created, records a failed attempt.
     fn try_dial(&mut self, ring: &mut Ring, peer: PeerId, address: SocketAddr, now_ns: u64) {
-        match listener::outgoing_socket(address) {
-            Ok(socket) => self.dial(ring, peer, (socket, address), now_ns),
+        let permit = self.budget.permit_dialed();
+        let permit = permit.ok_or_else(|| {
+            io::Error::other("this node has no socket left: raise its limit of open files")
+        });
+        match permit.and_then(|permit| Ok((listener::outgoing_socket(address)?, permit))) {
+            Ok((socket, permit)) => self.dial(ring, peer, (socket, permit, address), now_ns),
             Err(error) => {
                 self.log_unreachable(peer, &error, now_ns);
                 self.links.on_failed(peer, now_ns);
@@ -136,10 +141,10 @@ impl Network {
         &mut self,
         ring: &mut Ring,
         peer: PeerId,
-        (socket, address): (OwnedFd, SocketAddr),
+        (socket, permit, address): (OwnedFd, SocketPermit, SocketAddr),
         now_ns: u64,
     ) {
-        let key = self.add_connection(socket, Phase::Dialing(peer), now_ns);
+        let key = self.add_connection(socket, permit, Phase::Dialing(peer), now_ns);
         self.links.on_dialing(peer, key, address);
         let connection = self.connections.find_mut(key).expect("opened above");
         connection.is_sending_or_connecting = true;

@@ -4,6 +4,7 @@
 //! The first message of a connection, the *hello*, may ask for a certain shard. The socket is handed over if a
 //! different shard has accepted it.
 
+use super::socket_budget::SocketPermit;
 use super::tls::TlsConnection;
 use crate::runtime::limits::HANDOVER_BYTES_MAX;
 use margay_types::ShardId;
@@ -38,6 +39,7 @@ impl Handover {
 #[derive(Debug)]
 pub(crate) struct HandedSocket {
     pub(crate) socket: OwnedFd,
+    pub(crate) permit: SocketPermit,
     pub(crate) hello: Hello,
     /// The counters in the hello that help to tell the sending node from a copy of its data directory.
     pub(crate) counts: Counts,

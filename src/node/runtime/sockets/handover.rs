@@ -69,6 +69,7 @@ impl Network {
         }
         let handed = HandedSocket {
             socket,
+            permit: connection.permit,
             hello: handover.hello,
             counts: handover.counts,
             early_bytes: handover.early_bytes,
@@ -88,20 +89,16 @@ impl Network {
             .log(NoticeKind::ShardNotAccepting, now_ns, &text);
     }
 
-    /// Takes over a socket that another shard has accepted, and answers its hello. Closes the socket instead if the
-    /// limit on connections leaves no slot for it.
+    /// Takes over a socket that another shard has accepted, and answers its hello.
     pub(crate) fn on_handed_socket<C: Core>(
         &mut self,
         ring: &mut Ring,
         handed: HandedSocket,
         context: &mut CoreContext<'_, C>,
     ) {
-        if !self.make_slot(context) {
-            listener::shut_down(&handed.socket);
-            return;
-        }
+        self.evict_if_full(context);
         let phase = Phase::AwaitingHello(PartialHello::new(None));
-        let key = self.add_connection(handed.socket, phase, context.now_ns);
+        let key = self.add_connection(handed.socket, handed.permit, phase, context.now_ns);
         if let (Some(tls_context), Some(tls)) = (&mut self.tls_context, &handed.tls) {
             tls_context.on_handed_over(key, tls);
         }
@@ -133,7 +130,13 @@ mod tests {
             None,
         )
         .unwrap();
-        let key = network.add_connection(ours, Phase::AwaitingHello(PartialHello::new(None)), 0);
+        let permit = network.budget.permit_accepted().unwrap();
+        let key = network.add_connection(
+            ours,
+            permit,
+            Phase::AwaitingHello(PartialHello::new(None)),
+            0,
+        );
         let hello = Hello::of_client(HelloKind::Client, ClusterId::ZERO);
         network.begin_handover(key, ShardId::new(1), &hello, Counts::default());
         let connection = network.connections.find_mut(key).unwrap();

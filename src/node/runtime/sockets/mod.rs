@@ -25,6 +25,7 @@ pub(crate) mod peer_link;
 mod probes;
 mod probing;
 pub(crate) mod receiving;
+pub(crate) mod socket_budget;
 pub(crate) mod starved_receives;
 pub(crate) mod tcp_state;
 pub(crate) mod tls;

@@ -17,8 +17,10 @@ use super::connection::{Connection, PartialHello, Phase};
 use super::handed_socket::HandedSocket;
 use super::notice::{NoticeKind, NoticeLog};
 use super::outbox::{QueueAction, SendQueues};
+use super::partial_frames::SplitterMemory;
 use super::peer_link::PeerLinks;
 use super::probes::Probes;
+use super::socket_budget::{SocketBudget, SocketPermit};
 use super::tls::TlsContext;
 use crate::runtime::cold::io::ColdIo;
 use crate::runtime::core_trait::Core;
@@ -34,6 +36,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::os::fd::OwnedFd;
 use std::rc::Rc;
+use std::sync::Arc;
 
 /// The limits and timeouts of a `Network`. `clients_max` depends on the limit on open files. The others are parameters
 /// so that tests can lower them.
@@ -72,8 +75,8 @@ pub(crate) struct Network {
     pub(crate) deadlines: VecDeque<(u64, Key)>,
     /// The number of connected clients, including operators.
     pub(crate) clients: usize,
-    /// The total size of the incomplete frames of all clients.
-    pub(crate) partial_bytes: usize,
+    /// The memory that the splitters of all clients use for incomplete frames.
+    pub(crate) splitter_totals: SplitterMemory,
     /// The connections that have data to read, but whose receive operation found no free buffer.
     pub(crate) awaiting_buffer: VecDeque<Key>,
     /// The connections whose input ended in this turn. `flush` handles them.
@@ -81,6 +84,8 @@ pub(crate) struct Network {
     /// The number of receive operations started so far.
     pub(crate) receives: u64,
     pub(crate) limits: NetworkLimits,
+    /// The sockets that all shards of the node may have together.
+    pub(super) budget: Arc<SocketBudget>,
     /// The rate-limited log for warnings about connections.
     pub(crate) notices: NoticeLog,
     /// The shard's TLS state, or `None` if the node has no TLS.
@@ -105,6 +110,7 @@ impl Network {
         shard: ShardId,
         outgoing: Rc<RefCell<SendQueues>>,
         limits: NetworkLimits,
+        budget: Arc<SocketBudget>,
         seed: u64,
     ) -> Self {
         Self {
@@ -116,11 +122,12 @@ impl Network {
             resolved: Rc::default(),
             deadlines: VecDeque::new(),
             clients: 0,
-            partial_bytes: 0,
+            splitter_totals: SplitterMemory::default(),
             awaiting_buffer: VecDeque::new(),
             half_closed: Vec::new(),
             receives: 0,
             limits,
+            budget,
             notices: NoticeLog::new(),
             tls_context: None,
             tls_refusals: 0,
@@ -139,24 +146,23 @@ impl Network {
         self.clients
     }
 
-    /// Registers a newly accepted socket and starts to receive its hello. Drops the socket if the limit on connections
-    /// leaves no slot for it.
+    /// Registers a newly accepted socket and starts to receive its hello. Drops the socket if the node has too many.
     pub(crate) fn on_accepted<C: Core>(
         &mut self,
         ring: &mut Ring,
         socket: OwnedFd,
         context: &mut CoreContext<'_, C>,
     ) {
-        if !self.make_slot(context) {
+        let Some(permit) = self.admit_socket(context) else {
             return;
-        }
+        };
         if let Err(error) = listener::set_connection_options(&socket) {
             // Drop a socket whose options cannot be set.
             tracing::debug!(%error, "accepted socket is gone");
             return;
         }
         let phase = Phase::AwaitingHello(PartialHello::new(None));
-        let key = self.add_connection(socket, phase, context.now_ns);
+        let key = self.add_connection(socket, permit, phase, context.now_ns);
         self.start_receive(ring, key);
     }
 
@@ -355,10 +361,16 @@ impl Network {
     }
 
     /// Adds a connection and its send queue, and starts the timeout for its hello.
-    pub(crate) fn add_connection(&mut self, socket: OwnedFd, phase: Phase, now_ns: u64) -> Key {
+    pub(crate) fn add_connection(
+        &mut self,
+        socket: OwnedFd,
+        permit: SocketPermit,
+        phase: Phase,
+        now_ns: u64,
+    ) -> Key {
         let key = self
             .connections
-            .insert(Connection::new(Rc::new(socket), phase));
+            .insert(Connection::new(Rc::new(socket), permit, phase));
         let queue = self.outgoing.borrow_mut().open();
         assert!(key == queue, "connection {key} has queue {queue}");
         self.add_deadline(key, now_ns);
@@ -430,6 +442,14 @@ impl Network {
                 self.log_unreachable(peer, &error, context.now_ns);
                 self.close(key, context);
             }
+            Phase::AwaitingHello(_) | Phase::HandingOver(_)
+                if connection
+                    .tls
+                    .as_ref()
+                    .is_some_and(|it| it.may_continue(context.now_ns)) =>
+            {
+                self.add_deadline(key, context.now_ns)
+            }
             Phase::AwaitingHello(_) | Phase::HandingOver(_) => {
                 self.notices.log(
                     NoticeKind::SlowHello,
@@ -457,6 +477,12 @@ impl Network {
             ..NetworkLimits::default()
         };
         let outgoing = SendQueues::new(super::outbox::BacklogLimits::NONE);
-        Self::new(ShardId::FIRST, outgoing, limits, 1)
+        Self::new(
+            ShardId::FIRST,
+            outgoing,
+            limits,
+            SocketBudget::new(1, clients_max, 0),
+            1,
+        )
     }
 }

@@ -175,6 +175,8 @@ pub(crate) struct SendQueues {
     wanted_peers: Option<Vec<PeerAddress>>,
     /// The messages that wait to be put into the mailboxes of this node's other shards, in order.
     sibling_messages: BTreeMap<ShardId, VecDeque<SiblingMessage>>,
+    /// The shards whose queue in `sibling_messages` is not empty. A turn thus does no work for the other shards.
+    awaiting_siblings: Vec<ShardId>,
     /// The total backlog of all clients.
     total_client_bytes: u64,
     /// The total capacity of the queues' spare buffers.
@@ -193,6 +195,7 @@ impl SendQueues {
             peers: BTreeMap::new(),
             wanted_peers: None,
             sibling_messages: BTreeMap::new(),
+            awaiting_siblings: Vec::new(),
             total_client_bytes: 0,
             total_spare_bytes: 0,
             limits,
@@ -374,14 +377,19 @@ impl SendQueues {
         &mut self,
         mut deliver: impl FnMut(ShardId, SiblingMessage) -> Result<(), SiblingMessage>,
     ) {
-        for (shard, unsent) in &mut self.sibling_messages {
+        self.awaiting_siblings.retain(|shard| {
+            let unsent = self
+                .sibling_messages
+                .get_mut(shard)
+                .expect("a message was queued for it");
             while let Some(message) = unsent.pop_front() {
                 if let Err(message) = deliver(*shard, message) {
                     unsent.push_front(message);
-                    break;
+                    return true;
                 }
             }
-        }
+            false
+        });
     }
 
     /// Takes the list of peers to connect to, if the shard has set a new list since the last call.
@@ -490,11 +498,12 @@ impl Outbox for RingOutbox {
     }
 
     fn send_sibling(&mut self, shard: ShardId, message: SiblingMessage) {
-        let sibling_messages = &mut self.outgoing.borrow_mut().sibling_messages;
-        sibling_messages
-            .entry(shard)
-            .or_default()
-            .push_back(message);
+        let outgoing = &mut *self.outgoing.borrow_mut();
+        let unsent = outgoing.sibling_messages.entry(shard).or_default();
+        if unsent.is_empty() {
+            outgoing.awaiting_siblings.push(shard);
+        }
+        unsent.push_back(message);
     }
 }
 

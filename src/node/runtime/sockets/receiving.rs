@@ -2,9 +2,8 @@
 //! sender), and then frames. The sender is a client or a *peer* (a shard of another node).
 //!
 //! Until the hello is complete, only the handshake and the hello itself are buffered. Complete frames are passed to the
-//! shard without being copied again. An incomplete frame is buffered by the connection's `Splitter`. For a client, that
-//! buffer grows only as bytes arrive, so announcing a false length cannot waste memory. For a peer, the announced
-//! length is trusted and reserved at once.
+//! shard without being copied again. An incomplete frame is buffered by the connection's `Splitter`. For a peer, the
+//! announced length is trusted and reserved at once. For a client, `partial_frames` decides that.
 
 use super::connection::{PartialHello, Phase};
 use super::network::{CoreContext, Network};
@@ -95,11 +94,11 @@ impl Network {
             .expect("a socket under way is kept");
         let frame_error = match connection.phase {
             Phase::Client => {
-                let buffered = connection.splitter.partial_bytes();
+                let before = self.splitter_totals.prepare(&mut connection.splitter);
                 let frames = connection.splitter.split_any(bytes);
                 let frame_error =
                     deliver_frames(frames, |frame| context.core.on_client_frame(id, frame));
-                self.track_partial_frame(key, buffered + bytes.len(), buffered, context);
+                self.track_partial_frame(key, before, bytes.len(), context);
                 frame_error
             }
             Phase::Peer(peer) => {

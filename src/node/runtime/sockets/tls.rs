@@ -1,12 +1,14 @@
 //! The TLS state of each connection, and the TLS state that all connections of a shard share. `tls_io` drives both.
 //!
-//! Handshakes are expensive, so a separate thread runs them. In one *step*, that thread processes one batch of received
+//! Handshakes are expensive, so separate threads run them. In one *step*, such a thread processes one batch of received
 //! handshake bytes.
 //!
 //! The *epoch* of this node's credentials is a counter that increases whenever a trusted certificate authority is
 //! removed. Connections from an earlier epoch must be verified again.
 
+use crate::runtime::clock::nanoseconds;
 use crate::runtime::kernel::operation::SendPart;
+use crate::runtime::limits::TLS_HANDSHAKE_TIMEOUT;
 use crate::runtime::security::Security;
 use crate::runtime::security::handshakes::ReplyFn;
 use crate::runtime::slots::Key;
@@ -18,8 +20,8 @@ use std::sync::Arc;
 /// The TLS state of one connection. If the connection is handed over to another shard, this state moves with it.
 #[derive(Debug, Default)]
 pub(crate) struct TlsConnection {
-    /// The TLS session. It is `None` before the socket is connected, while the handshake thread runs a step, and after
-    /// a failure.
+    /// The TLS session. It is `None` before the socket is connected, while a step is queued or running, and after a
+    /// failure.
     pub(crate) stream: Option<Stream>,
     /// The certificate of the other side. It is `None` until the handshake is complete.
     pub(crate) remote_certificate: Option<Certificate>,
@@ -32,6 +34,12 @@ pub(crate) struct TlsConnection {
     /// Whether this side has sent its answer to the other side's first handshake messages. A `HelloRetryRequest` does
     /// not count as an answer.
     pub(crate) has_answered: bool,
+    /// Whether the first handshake message of an accepted connection claims to come from a node.
+    pub(crate) claims_to_be_peer: bool,
+    /// The time at which the handshake began.
+    pub(crate) began_ns: u64,
+    /// A value to which a queued step has a weak reference. The step can thus tell whether the connection still exists.
+    pub(crate) liveness: Arc<()>,
     /// The number of bytes at the front of the send queue that are handshake records. They are sent as they are, unlike
     /// the plaintext behind them.
     pub(crate) queued_handshake_bytes: usize,
@@ -43,6 +51,14 @@ const RECORD_OVERHEAD_BYTES: usize = 22;
 const RECORD_PAYLOAD_BYTES_MAX: usize = 16 << 10;
 
 impl TlsConnection {
+    /// Returns whether an accepted connection may go on although the usual timeout for its hello has passed. It gets
+    /// `TLS_HANDSHAKE_TIMEOUT` if this node has answered it, or if a step has not returned yet. A connection whose
+    /// first message is still incomplete gets no extra time.
+    pub(crate) fn may_continue(&self, now_ns: u64) -> bool {
+        (self.has_answered || self.stream.is_none())
+            && now_ns < self.began_ns + nanoseconds(TLS_HANDSHAKE_TIMEOUT)
+    }
+
     /// Encrypts the parts of a send, and returns them as one buffer of TLS records. The first `queued_handshake_bytes`
     /// bytes are handshake records, which are copied unchanged.
     pub(crate) fn encrypt(&mut self, parts: &[SendPart]) -> Vec<SendPart> {
@@ -66,7 +82,7 @@ impl TlsConnection {
 /// The TLS state that all connections of a shard share.
 pub(crate) struct TlsContext {
     pub(crate) security: Arc<Security>,
-    /// The callback with which the handshake thread returns a result to this shard.
+    /// The callback with which a handshake thread returns a result to this shard.
     pub(super) reply: ReplyFn,
     /// The peers (shards of other nodes) that are dialed without TLS at the next attempt.
     pub(super) plaintext_peers: BTreeSet<PeerId>,

@@ -1,6 +1,6 @@
 //! Runs TLS on the sockets of a shard. The first byte of an accepted connection shows whether it uses TLS.
 //!
-//! Handshakes are expensive, so a separate thread runs them. In each *step*, the shard sends that thread a batch of
+//! Handshakes are expensive, so separate threads run them. In each *step*, the shard sends such a thread a batch of
 //! received handshake bytes, and gets back the records to send in reply.
 //!
 //! After the handshake, the shard decrypts the records itself. The plaintext is the same as without TLS: first the
@@ -23,7 +23,7 @@ use crate::runtime::limits::{HANDSHAKE_BYTES_MAX, TRUST_CHECKS_PER_TICK};
 use crate::runtime::security::handshakes::{HandshakeStep, StepResult};
 use crate::runtime::slots::Key;
 use margay_engine::shard::PeerId;
-use margay_tls::{PREFIX, Stream};
+use margay_tls::{PREFIX, Stream, claims_to_be_peer};
 use margay_types::Rules;
 use margay_wire::hello::MAGIC;
 use std::fmt::Display;
@@ -32,7 +32,7 @@ use std::sync::Arc;
 /// The size up to which this node's reply in a handshake is assumed to be a TLS `HelloRetryRequest`. A real answer is
 /// longer, because it contains a certificate.
 ///
-/// The two must be told apart, because the handshake thread prefers handshakes that this node has already answered. An
+/// The two must be told apart, because the handshake threads prefer handshakes that this node has already answered. An
 /// attacker can provoke a retry request cheaply, and must not gain priority that way.
 const RETRY_REQUEST_BYTES_MAX: usize = 256;
 
@@ -63,7 +63,7 @@ impl Network {
         let credentials = tls_context.security.store.current();
         let epoch = credentials.epoch();
         let stream = match address {
-            Some(address) => Stream::connect(credentials, address),
+            Some(address) => Stream::connect_to_peer(credentials, address),
             None => Stream::accept(credentials),
         };
         match (stream, self.connections.find_mut(key)) {
@@ -71,7 +71,7 @@ impl Network {
                 let mut records = Vec::new();
                 stream.send(&[], &mut records);
                 let tls = connection.tls.get_or_insert_default();
-                (tls.stream, tls.epoch) = (Some(stream), epoch);
+                (tls.stream, tls.epoch, tls.began_ns) = (Some(stream), epoch, context.now_ns);
                 self.queue_handshake_records(key, &records);
             }
             (Ok(_), None) => {}
@@ -121,8 +121,8 @@ impl Network {
         }
     }
 
-    /// Passes received bytes on to the handshake thread, unless the handshake is too long. If the first byte is that of
-    /// `MAGIC`, the other side has sent an unencrypted hello instead, and the connection is closed.
+    /// Passes received bytes on to the handshake threads, unless the handshake is too long. If the first byte is that
+    /// of `MAGIC`, the other side has sent an unencrypted hello instead, and the connection is closed.
     fn on_handshake_bytes<C: Core>(
         &mut self,
         key: Key,
@@ -136,13 +136,14 @@ impl Network {
                 false => self.refuse_tls(key, &format_args!("{PREFIX}the peer has none"), context),
             };
         }
+        tls.claims_to_be_peer |= tls.handshake_bytes == 0 && claims_to_be_peer(bytes);
         tls.handshake_bytes += bytes.len();
         if tls.handshake_bytes > HANDSHAKE_BYTES_MAX {
             let cause = format_args!("{PREFIX}the handshake has over {HANDSHAKE_BYTES_MAX} bytes");
             return self.refuse_tls(key, &cause, context);
         }
         tls.handshake_input.extend_from_slice(bytes);
-        self.submit_handshake_step(key, context.now_ns);
+        self.submit_handshake_step(key);
     }
 
     /// Makes the next attempt to dial this connection's peer use no TLS, if that is allowed. Returns whether it is
@@ -187,11 +188,10 @@ impl Network {
         was_guess && is_plain && protocol >= Rules::ACCESS.number()
     }
 
-    /// Sends the buffered handshake bytes to the handshake thread. Does nothing while that thread is still processing
-    /// the previous step of this connection.
-    fn submit_handshake_step(&mut self, key: Key, now_ns: u64) {
+    /// Sends the buffered handshake bytes to the handshake threads. Does nothing until the previous step of this
+    /// connection has returned.
+    fn submit_handshake_step(&mut self, key: Key) {
         let (remote, is_dialed) = (self.remote_label(key), self.dialed_peer(key).is_some());
-        let deadline_ns = now_ns + self.limits.handshake_timeout_ns;
         let Some(tls) = self.tls(key).filter(|it| !it.handshake_input.is_empty()) else {
             return;
         };
@@ -203,6 +203,10 @@ impl Network {
         // first flight until this node has answered. Otherwise an attacker could gain priority by splitting the first
         // flight into two steps.
         let is_first_flight = !is_dialed && !tls.has_answered;
+        let (is_peer, connection) = (
+            is_dialed || tls.claims_to_be_peer,
+            Arc::downgrade(&tls.liveness),
+        );
         let tls_context = self.tls_context.as_ref().expect("the node has TLS");
         tls_context.security.handshakes.push(HandshakeStep {
             key,
@@ -210,12 +214,13 @@ impl Network {
             stream,
             records,
             is_first_flight,
-            deadline_ns,
+            is_peer,
+            connection,
             reply: Arc::clone(&tls_context.reply),
         });
     }
 
-    /// Handles the result of a step from the handshake thread. Sends the resulting records, and continues with the
+    /// Handles the result of a step from a handshake thread. Sends the resulting records, and continues with the
     /// hello if the handshake is complete.
     pub(crate) fn on_handshake_step<C: Core>(
         &mut self,
@@ -249,7 +254,7 @@ impl Network {
             .then(|| std::mem::take(&mut tls.handshake_input));
         self.queue_handshake_records(key, &result.records);
         let Some(buffered) = buffered else {
-            return self.submit_handshake_step(key, context.now_ns);
+            return self.submit_handshake_step(key);
         };
         if let Some(peer) = self.dialed_peer(key) {
             self.send_hello(key, peer, context);

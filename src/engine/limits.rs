@@ -402,8 +402,11 @@ pub const PEER_APPEND_BACKLOG_BYTES_MAX: usize = 8 * MIB;
 pub const FOLLOWER_WINDOW_MESSAGES: usize = 256;
 /// Limit on the bytes of unacknowledged entries in flight to one follower of one group. Once it is reached, further
 /// entries wait for responses. The append that reaches the limit may exceed it.
+///
+/// The window holds several appends of the maximum size. With only one, the network would be idle while the follower
+/// writes an append, and the follower's disk would be idle while the next append travels.
 /// Test: `a_window_closes_on_bytes_too`.
-pub const FOLLOWER_WINDOW_BYTES: usize = MIB;
+pub const FOLLOWER_WINDOW_BYTES: usize = 4 * APPEND_BYTES_MAX;
 const _: () = assert!(FOLLOWER_WINDOW_BYTES <= PEER_APPEND_BACKLOG_BYTES_MAX);
 /// Size of the send queue to a peer at which even small messages are dropped, as a network may drop them. It is larger
 /// than `PEER_APPEND_BACKLOG_BYTES_MAX`, so that appends never crowd out votes and heartbeats.
@@ -463,7 +466,7 @@ pub const SCAN_READS_MAX: usize = 4;
 pub const CATCH_UP_PIECE_BYTES: usize = 64 * KIB;
 /// Maximum number of catch-up pieces in flight to one follower of one group. Further pieces wait for responses.
 /// Test: `a_catch_up_waits_when_enough_is_under_way`.
-pub const CATCH_UP_PIECES_MAX: usize = FOLLOWER_WINDOW_BYTES / CATCH_UP_PIECE_BYTES;
+pub const CATCH_UP_PIECES_MAX: usize = APPEND_BYTES_MAX / CATCH_UP_PIECE_BYTES;
 const _: () = assert!(
     CATCH_UP_PIECES_MAX > 1,
     "one is read while another is stored"

@@ -68,7 +68,7 @@ impl Default for Options {
             sticky_ticks_max: Ticks::new(u32::MAX),
             window: Window {
                 messages_max: 256,
-                bytes_max: 1 << 20,
+                bytes_max: 4 << 20,
             },
             append_bytes_max: 512 << 10,
             tail_entries_max: 65_536,

@@ -230,7 +230,7 @@ kinds! {
         /// Reads or changes the cluster's settings (`admin::SettingsRequest`). Since protocol 6.
         Settings = 0x041A, Operator;
         /// Asks for the timeouts that a node uses (`admin::TimingRequest`). Since protocol 7. Also carries
-        /// `admin::IoRequest` and `admin::BackgroundRequest`.
+        /// `admin::IoRequest`, `admin::BackgroundRequest` and `admin::LoadRequest`.
         Timing = 0x041B, Operator;
         /// Compares the terms in the logs of two replicas, to detect divergence (`peer`). Since rules version 6.
         PeerLineage = 0x011A, Peer;

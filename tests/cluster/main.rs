@@ -144,5 +144,6 @@ mod studies;
 mod timeouts;
 mod tokens_in_shell;
 mod unread_output;
+mod utilisation;
 mod walk;
 mod watches;

@@ -17,9 +17,9 @@ use margay_wire::admin::{
     AddressesSet, BackgroundRequest, Bootstrap, ChainRequest, ChangeListRequest, ChangeRequest,
     Claim, GroupAcknowledge, GroupSkip, GroupTransfer, IoRequest, KeyspaceCreate,
     KeyspaceCreateSpread, KeyspaceDelete, KeyspaceDetailsRequest, KeyspaceListRequest,
-    KnownNodesRequest, MapRequest, NodeChangeRequest, NodeInfoRequest, NodeReplace, ReplicaRecover,
-    ReplicaReplace, Request, SettingsRequest, SlotMapRequest, StatusRequest, TimingRequest,
-    UpgradeRequest,
+    KnownNodesRequest, LoadRequest, MapRequest, NodeChangeRequest, NodeInfoRequest, NodeReplace,
+    ReplicaRecover, ReplicaReplace, Request, SettingsRequest, SlotMapRequest, StatusRequest,
+    TimingRequest, UpgradeRequest,
 };
 use margay_wire::admin::{
     GroupsCountOn, KeptRequest, LogsRequest, RecoveryPromise, RecoveryRestart, RecoveryStep,
@@ -95,6 +95,7 @@ questions! {
     BackupTimesRequest: TRUST, Reads;
     CallersRequest: TRUST, Reads;
     BackgroundRequest: TRUST, Reads;
+    LoadRequest: TRUST, Reads;
     ChainRequest: FIRST, Reads;
     ChangeListRequest: MEMBERS, Reads;
     DiagnosisRequest: TRUST, Reads;

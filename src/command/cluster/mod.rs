@@ -25,6 +25,7 @@ mod io;
 pub(crate) mod keyspaces;
 mod leader;
 mod leader_error;
+mod load;
 mod logs;
 mod machine_offers;
 mod machine_types;
@@ -64,6 +65,7 @@ pub(crate) use handle::Cluster;
 pub(crate) use io::IoOverview;
 pub(crate) use leader::ask_leader;
 pub(crate) use leader_error::LeaderError;
+pub(crate) use load::LoadOverview;
 pub(crate) use logs::logs_of;
 pub(crate) use machine_offers::MachineOffers;
 pub(crate) use machine_types::{

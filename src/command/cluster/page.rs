@@ -4,6 +4,7 @@
 use super::backups::last_backups;
 use super::groups::GroupOverview;
 use super::io::IoOverview;
+use super::load::LoadOverview;
 use super::overview::Overview;
 use super::reason::{Reason, rows};
 use super::security::SecurityOverview;
@@ -59,7 +60,10 @@ pub fn describe_cluster(
     page["security"] = security.map(shown).collect();
     page["backups"] = json!(last_backups(&snapshot, deadline));
     let io = IoOverview::all(&snapshot, deadline);
-    page["drivers"] = json!(IoOverview::lines(&io, snapshot.map.nodes.len()));
+    let load = LoadOverview::all(&snapshot, deadline);
+    let mut drivers = IoOverview::lines(&io, snapshot.map.nodes.len());
+    drivers.extend(LoadOverview::glommio_lines(&load, snapshot.map.nodes.len()));
+    (page["drivers"], page["load"]) = (json!(drivers), json!(load));
     page["changes"] = fetch_changes(&up_addresses.collect::<Vec<_>>());
     Ok(ClusterDescription {
         json: page.to_string(),

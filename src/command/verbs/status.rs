@@ -8,7 +8,8 @@
 
 use crate::cluster::services::mismatch_warnings;
 use crate::cluster::{
-    BackgroundOverview, IoOverview, KeyspaceUsage, NodeUsage, backup_line, last_backups,
+    BackgroundOverview, IoOverview, KeyspaceUsage, LoadOverview, NodeUsage, backup_line,
+    last_backups,
 };
 use crate::cluster::{
     ClusterSnapshot, NodeOverview, Overview, SecurityOverview, TimingOverview, rows,
@@ -45,6 +46,7 @@ struct Report {
     backups: Vec<LastBackup>,
     io: Vec<IoOverview>,
     background: Vec<BackgroundOverview>,
+    load: Vec<LoadOverview>,
 }
 
 impl Status {
@@ -110,6 +112,7 @@ fn ask_nodes(globals: &Globals) -> Result<(Report, ClusterSnapshot), Failure> {
         backups: last_backups(&snapshot, deadline.share(2)),
         io: IoOverview::all(&snapshot, deadline.share(2)),
         background: BackgroundOverview::all(&snapshot, deadline.share(2)),
+        load: LoadOverview::all(&snapshot, deadline.share(2)),
     };
     let warnings = report.io.iter().flat_map(|it| it.warnings(&snapshot));
     let warnings = warnings.chain(mismatch_warnings(&snapshot, globals));
@@ -129,6 +132,7 @@ fn text(
         backups,
         io,
         background,
+        load,
     }: &Report,
 ) -> String {
     let header = [
@@ -140,9 +144,11 @@ fn text(
         groups_line(overview),
     ];
     lines.extend(usage.iter().map(NodeUsage::line));
+    lines.extend(load.iter().flat_map(LoadOverview::lines));
     lines.extend(background.iter().filter_map(BackgroundOverview::line));
     lines.extend(KeyspaceUsage::lines(keyspaces));
     lines.extend(IoOverview::lines(io, overview.nodes.len()));
+    lines.extend(LoadOverview::glommio_lines(load, overview.nodes.len()));
     lines.extend(TimingOverview::lines(timing));
     lines.extend(SecurityOverview::lines(security));
     lines.extend(backup_line(backups));

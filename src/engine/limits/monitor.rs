@@ -30,6 +30,9 @@ pub const METRICS_CACHE_TIME: Duration = Duration::from_secs(1);
 /// chosen, and the others are only counted.
 /// Test: `only_the_fullest_keyspaces_have_series`.
 pub const METRICS_KEYSPACES_MAX: usize = 100;
+/// Maximum number of groups that each shard names as its busiest.
+/// Test: `only_the_busiest_groups_of_the_last_period_are_named`.
+pub const BUSIEST_GROUPS_MAX: usize = 3;
 /// Pause between two samples of the free disk space and of the process's resource use.
 pub const USAGE_PAUSE: Duration = Duration::from_secs(2);
 /// Maximum age of a sample of disk and process use. An older sample means that the file system does not respond, and is

@@ -45,6 +45,7 @@ pub use parts::links::message::SiblingMessage;
 pub use parts::links::outbox::Outbox;
 pub use parts::links::principal::Principal;
 pub use parts::links::{clock, message as siblings, outbox};
+pub use parts::load_meter::BusyTime;
 pub use parts::meters::{Counts, Latencies};
 pub use parts::notice::Notice;
 pub use parts::timing::timeout_ticks;

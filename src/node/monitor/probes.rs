@@ -130,6 +130,7 @@ mod tests {
             lacks_grants: false,
             silent_ms: [].into(),
             address: None,
+            load: margay_wire::admin::ShardLoad::default(),
             turns: 1,
             requests: 0,
             forwarded_requests: 0,

@@ -1,9 +1,9 @@
 //! Defines all metrics of a node in one table. The response to `/metrics`, the generated alerts and the generated
 //! dashboard are all based on this table.
 //!
-//! The names, types and labels of the metrics are a stable interface. No label identifies a Raft group or a client, so
-//! `/metrics` does not grow with the number of groups or clients. Only a limited number of keyspaces (named sets of
-//! groups) get their own series.
+//! The names, types and labels of the metrics are a stable interface. `/metrics` does not grow with the number of Raft
+//! groups or clients. No client has its own series, and only the few busiest groups of each shard do. The number of
+//! keyspaces (named sets of groups) with their own series is limited, too.
 //!
 //! A *shard* is one of the node's per-core threads, and a *sample* is a copy of its counters.
 
@@ -218,6 +218,12 @@ metrics! {
         UPTIME: Gauge "uptime_seconds" [], "Time since the start",
             "Time since the process started.",
             |it| vec![(Vec::new(), it.up_seconds.floor())];
+        BUSY: Counter "shard_busy_seconds_total" ["shard"], "Utilisation by shard",
+            "Time in which each shard had work. Its rate is the shard's utilisation. Busy-polling is not counted.",
+            busy_seconds;
+        BUSIEST: Gauge "shard_busiest_group_operations" ["shard", "group", "keyspace"], "Busiest groups",
+            "Entries applied plus queries received in the last second, for the three busiest groups of each shard.",
+            busiest_groups;
         TURNS: Counter "shard_turns_total" ["shard"], "Turns",
             "Passes of the loop of a shard. An idle one makes about 100 a second.",
             |it| by_shard(it, |sample| sample.turns);
@@ -316,6 +322,28 @@ fn by_shard(snapshot: &Snapshot, value_of: fn(&ShardSample) -> u64) -> Series {
     let shards =
         shards.map(|(number, it)| labelled(number, it.sample.as_ref().map_or(0, value_of)));
     shards.collect()
+}
+
+fn busy_seconds(snapshot: &Snapshot) -> Series {
+    let series = by_shard(snapshot, |sample| sample.load.busy_ns).into_iter();
+    series.map(|(labels, ns)| (labels, ns / 1e9)).collect()
+}
+
+/// Returns the busiest groups of each shard. Omits a shard that hangs, because its last sample is out of date.
+fn busiest_groups(snapshot: &Snapshot) -> Series {
+    let serving = snapshot.shards.iter().filter(|shard| shard.is_serving());
+    let mut series = Series::new();
+    for ShardSample { load, .. } in serving.flat_map(|it| &it.sample) {
+        series.extend(load.busiest_groups.iter().map(|it| {
+            let labels = [
+                load.shard.number().to_string(),
+                it.group.number().to_string(),
+                it.keyspace.clone(),
+            ];
+            (labels.into(), it.operations_per_second as f64)
+        }));
+    }
+    series
 }
 
 fn shard_leaders(snapshot: &Snapshot) -> Series {

@@ -31,8 +31,7 @@ impl Clock for BootClock {
         let usage = getrusage(UsageWho::RUSAGE_THREAD).ok()?;
         let sleep_count = u64::try_from(usage.voluntary_context_switches()).ok()?;
         // The CPU times in `usage` are only updated at each tick of the kernel's timer, so read the exact clock.
-        let ran_ns = read_ns(ClockId::ThreadCPUTime);
-        Some(ThreadTime::new(ran_ns, sleep_count))
+        Some(ThreadTime::new(thread_cpu_ns(), sleep_count))
     }
 
     /// Returns the wall-clock time in milliseconds since 1970.
@@ -40,6 +39,11 @@ impl Clock for BootClock {
         let time = clock_gettime(ClockId::Realtime);
         Some(u64::try_from(time.tv_sec * 1_000 + time.tv_nsec / 1_000_000).unwrap_or(0))
     }
+}
+
+/// Returns the CPU time that the calling thread has used so far.
+pub(crate) fn thread_cpu_ns() -> u64 {
+    read_ns(ClockId::ThreadCPUTime)
 }
 
 #[inline]

@@ -13,7 +13,9 @@
 //!   excludes the lost nodes from the cluster.
 
 use margay_engine::codes::Code;
-use margay_engine::shard::{ConnectionId, NodeLocations, PeerId, Principal, SiblingMessage};
+use margay_engine::shard::{
+    BusyTime, ConnectionId, NodeLocations, PeerId, Principal, SiblingMessage,
+};
 use margay_engine::storage::WriteToken;
 use margay_types::{ClusterId, Incarnation, NodeId, ProcessLife, Rules, ShardId};
 use margay_wire::hello::Counts;
@@ -63,6 +65,12 @@ pub trait Core {
 
     /// Called about every 10 ms. If the loop is delayed, the missed ticks are skipped.
     fn on_tick(&mut self);
+
+    /// Called about once a second, with the time in which the shard's thread had work since the previous call.
+    fn on_busy_time(&mut self, _time: BusyTime) {}
+
+    /// Called at the first tick if the shard's background tasks run without the executor glommio.
+    fn on_glommio_unavailable(&mut self, _reason: String) {}
 
     /// Called when a client or an operator has connected, and its hello (its first message) was accepted.
     fn on_client_open(&mut self, connection: ConnectionId, hello: &Hello);

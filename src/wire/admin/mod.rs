@@ -29,6 +29,7 @@ mod io;
 mod kept;
 mod kept_nodes;
 mod keyspace;
+mod load;
 mod losses;
 mod map;
 mod members;
@@ -77,6 +78,7 @@ pub use keyspace::{
     Keyspace, KeyspaceCreate, KeyspaceCreated, KeyspaceDelete, KeyspaceDeleted, KeyspaceDetails,
     KeyspaceDetailsRequest, KeyspaceList, KeyspaceListRequest, KeyspaceRefusal,
 };
+pub use load::{GroupLoad, LoadReport, LoadRequest, ShardLoad};
 pub use losses::GroupAcknowledge;
 pub use map::{LeaderHint, Map, MapGroup, MapNode, MapRequest};
 pub use members::{Intent, ReplaceRefusal, ReplaceStep, Replacement, ReplicaReplace};

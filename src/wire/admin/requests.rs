@@ -32,6 +32,7 @@ use super::keyspace::{
     KeyspaceCreate, KeyspaceCreated, KeyspaceDelete, KeyspaceDeleted, KeyspaceDetails,
     KeyspaceDetailsRequest, KeyspaceList, KeyspaceListRequest,
 };
+use super::load::{LoadReport, LoadRequest};
 use super::losses::GroupAcknowledge;
 use super::map::{Map, MapRequest};
 use super::members::{Replacement, ReplicaReplace};
@@ -216,6 +217,7 @@ requests! {
     Services(ServicesRequest) = Diagnosis -> Services, for Cluster;
     ServiceState(ServiceStateRequest) = Diagnosis -> ServiceState, for Cluster;
     Background(BackgroundRequest) = Timing -> BackgroundReport, for Cluster;
+    Load(LoadRequest) = Timing -> LoadReport, for Cluster;
     #[cfg(test)]
     Example(Example) = Example -> bool, for Group;
 }

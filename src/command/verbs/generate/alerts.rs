@@ -174,6 +174,9 @@ fn warning_alerts(job: &str) -> Vec<Alert> {
         "SlowCommands", warning, 10, "One in 100 commands at {{ $labels.instance }} takes over 1 s",
             "Compare the latencies of log writes and of apply, and the round trips between the nodes.",
             format!("{} > 1", p99(&table::COMMAND_TIME));
+        "ShardFull", warning, 10, "Shard {{ $labels.shard }} of {{ $labels.instance }} is over 90 % busy",
+            "Its core limits all of its groups. `margay status` names the busiest: spread their keys over more groups.",
+            format!("rate({}[2m]) > 0.9", series(&table::BUSY));
         "ManyElections", warning, 15, "Leaders on {{ $labels.instance }} change again and again",
             "Look for pauses of the hosts or of the network, or raise `election_timeout`.",
             format!("increase({}[10m]) > 3 * {}", series(&table::ELECTIONS), series(&table::REPLICAS));

@@ -8,12 +8,16 @@ use crate::shard::control::SystemGroup;
 use crate::shard::parts::requests::requester::{Freshness, Purpose};
 use crate::shard::parts::{Environment, Outbox, Requester};
 use crate::shard::replica::{Groups, ShardContext};
-use margay_types::{GroupId, NodeId};
+use margay_types::{GroupId, Index, NodeId};
 use margay_wire::admin::system::{Directory, DirectoryAnswer, DirectoryGroup, SpreadKeyspaces};
 use margay_wire::admin::{ClusterMap, LeaderHint, Map, MapFields, MapGroup};
 use margay_wire::client::{OUTPUT_BYTES_MAX, ResponseHead, write_done};
 use margay_wire::refusal::Refusal;
 use std::collections::{BTreeMap, BTreeSet};
+
+/// The longest time for which a built map is sent again, in ticks of 10 ms.
+/// Test: `a_map_is_reused_briefly_and_only_while_its_inputs_are_unchanged`.
+const MAP_REUSE_TICKS: u64 = 10;
 
 /// Starts to answer a request for the map. The answer is sent later.
 ///
@@ -30,17 +34,98 @@ pub(crate) fn begin_map_request<S: Environment>(
     Ok(())
 }
 
-/// Completes `map` with further facts from group 0 and from this shard, and sends it to the requesters in `to`. Each
-/// gets the fields that it asked for.
-pub(crate) fn send_maps<S: Environment>(
-    system: &mut SystemGroup<'_, S>,
+/// The most recently built map, which shard 0 sends again while it is current.
+///
+/// Building a map takes a query to every shard, and work for every group. A crowd of new clients would keep shard 0
+/// busy with that. A map is current as long as group 0 and the leaders known to shard 0 are unchanged, but for at most
+/// `MAP_REUSE_TICKS`. So only the leaders that other shards know can be out of date, which costs a client one redirect.
+#[derive(Debug, Default)]
+pub(crate) struct MapCache(Option<(ClusterMap, MapInputs)>);
+
+/// The inputs of a map that shard 0 can check without asking the other shards.
+#[derive(Debug)]
+struct MapInputs {
+    tick: u64,
+    /// The applied revision of group 0.
+    version: Index,
+    /// The leaders that shard 0 knows for its own groups.
+    own_leaders: Vec<(GroupId, LeaderHint)>,
+}
+
+impl MapInputs {
+    /// Returns whether a map that was built from these inputs may still be sent, given the inputs `now`.
+    fn is_current_at(&self, now: &Self) -> bool {
+        now.tick < self.tick + MAP_REUSE_TICKS
+            && now.version == self.version
+            && now.own_leaders == self.own_leaders
+    }
+}
+
+impl MapCache {
+    /// Sends the cached map to the requesters in `to`, if it is current. Returns whether it has done so.
+    pub(crate) fn try_send<S: Environment>(
+        &mut self,
+        groups: &Groups,
+        context: &mut ShardContext<S>,
+        to: &[Requester],
+    ) -> bool {
+        let version = groups
+            .get(&GroupId::SYSTEM)
+            .map(|it| it.applied_revision().flat());
+        let now = version.map(|version| MapInputs {
+            tick: context.alarms.tick(),
+            version,
+            own_leaders: leader_hints(groups),
+        });
+        let Some((map, _)) = self
+            .0
+            .as_mut()
+            .filter(|(_, then)| now.is_some_and(|now| then.is_current_at(&now)))
+        else {
+            return false;
+        };
+        send_maps(context, to, map);
+        true
+    }
+
+    /// Builds the map with the `leaders` that all shards have reported, sends it to the requesters in `to`, and caches
+    /// it.
+    pub(crate) fn build_and_send<S: Environment>(
+        &mut self,
+        groups: &mut Groups,
+        context: &mut ShardContext<S>,
+        to: &[Requester],
+        mut leaders: BTreeMap<GroupId, LeaderHint>,
+    ) -> Result<(), Refusal> {
+        // Shard 0 gave its own leaders before the other shards did, so they may have changed since.
+        let own_leaders = leader_hints(groups);
+        leaders.extend(own_leaders.iter().copied());
+        let system = &mut SystemGroup::of(groups, context);
+        let mut map = ClusterMap::from(map(system, &leaders)?);
+        map.slots = system.ask(&SpreadKeyspaces)?;
+        map.history = system.replica().map(|it| it.applied_revision().history);
+        send_maps(context, to, &mut map);
+        let (tick, version) = (context.alarms.tick(), map.map.version);
+        self.0 = Some((
+            map,
+            MapInputs {
+                tick,
+                version,
+                own_leaders,
+            },
+        ));
+        Ok(())
+    }
+}
+
+/// Sends `map` to the requesters in `to`. Each gets the fields that it asked for, and the flags that say how far the
+/// map can be trusted at this moment.
+fn send_maps<S: Environment>(
+    context: &mut ShardContext<S>,
     to: &[Requester],
-    map: Map,
-) -> Result<(), Refusal> {
-    let mut map = ClusterMap::from(map);
-    map.slots = system.ask(&SpreadKeyspaces)?;
-    map.history = system.replica().map(|it| it.applied_revision().history);
-    let peers = &system.context.peers;
+    map: &mut ClusterMap,
+) {
+    let peers = &context.peers;
     map.misses_nodes = peers
         .addresses()
         .iter()
@@ -53,9 +138,8 @@ pub(crate) fn send_maps<S: Environment>(
     }
     for ((fields, freshness), to) in by_variant.into_iter().rev() {
         map.is_unconfirmed = freshness == Freshness::Unconfirmed;
-        send_map(system.context, &to, &map, fields);
+        send_map(context, &to, map, fields);
     }
-    Ok(())
 }
 
 /// Encodes `map` once with the given `fields`, and sends it to the requesters in `to`. A requester gets a refusal
@@ -129,4 +213,35 @@ pub(crate) fn leader_hints(groups: &Groups) -> Vec<(GroupId, LeaderHint)> {
         group.routing().leader_node().map(hint)
     });
     hints.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use margay_types::Term;
+
+    fn inputs(tick: u64, version: u64, leader: u16) -> MapInputs {
+        let hint = LeaderHint {
+            node: NodeId::new(leader),
+            term: Term::new(1),
+        };
+        MapInputs {
+            tick,
+            version: Index::new(version),
+            own_leaders: vec![(GroupId::SYSTEM, hint)],
+        }
+    }
+
+    #[test]
+    fn a_map_is_reused_briefly_and_only_while_its_inputs_are_unchanged() {
+        let built = inputs(50, 7, 1);
+        assert!(built.is_current_at(&inputs(49 + MAP_REUSE_TICKS, 7, 1)));
+        for changed in [
+            inputs(50 + MAP_REUSE_TICKS, 7, 1),
+            inputs(50, 8, 1),
+            inputs(50, 7, 2),
+        ] {
+            assert!(!built.is_current_at(&changed), "{changed:?}");
+        }
+    }
 }

@@ -21,7 +21,7 @@
 //! | `timeouts` | `Timeouts` | applies the settings for the election timeout and for leader leases |
 //! | `twins` | `Twins` | admits only one of two processes that run on copies of a data directory |
 //! | `upgrade` | | raises the cluster version and the versions of state machines |
-//! | `cluster_map` | | builds the map of nodes, keyspaces and leaders for clients |
+//! | `cluster_map` | `MapCache` | builds the map of nodes, keyspaces and leaders for clients |
 //!
 //! Invariants:
 //! * No module here depends on the `Shard` type. Each gets its inputs as parameters, most often a [`SystemGroup`], and

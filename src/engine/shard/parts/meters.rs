@@ -7,6 +7,7 @@
 //! back to stay within the budget.
 
 use crate::limits::WRITE_DELAYED_NS;
+use crate::shard::parts::load_meter::LoadMeter;
 use crate::shard::parts::stage_sampler::StageSampler;
 use crate::storage::Sequence;
 use margay_wire::code::Code;
@@ -133,6 +134,7 @@ impl Counts {
 #[derive(Debug, Default)]
 pub(crate) struct Meters {
     stages: StageSampler,
+    pub(crate) load: LoadMeter,
     counts: Counts,
     /// The time lost to slow log writes since the last call of `take_delays_ns`, as
     /// `(caused by the disk budget, caused by the device)`. Only holds and writes of at least `WRITE_DELAYED_NS` count.

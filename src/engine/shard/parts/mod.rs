@@ -17,6 +17,7 @@
 //! | `client_writes` | the latency of the log writes for which clients wait |
 //! | `write_pacer` | the rate limit for log writes |
 //! | `meters` | the counters and histograms for metrics |
+//! | `load_meter` | the utilisation of the shard, and its busiest groups |
 //! | `stage_sampler` | the time that commands spend in each stage |
 //! | `notice` | the lines for the node's text log |
 //! | `reason` | the descriptions of problems that `margay health` shows |
@@ -31,6 +32,7 @@ pub(crate) mod error;
 pub(crate) mod facts;
 pub(crate) mod inventory;
 pub(crate) mod links;
+pub(crate) mod load_meter;
 pub(crate) mod log_clock;
 pub(crate) mod meters;
 pub(crate) mod node_states;

@@ -23,6 +23,7 @@ use crate::shard::control::access::Access;
 use crate::shard::control::audit::Audit;
 use crate::shard::control::boot::RecoveredShard;
 use crate::shard::control::bootstrap::BootstrapState;
+use crate::shard::control::cluster_map::MapCache;
 use crate::shard::control::nodes::Departure;
 use crate::shard::control::recovery::promised_ballot::PromisedBallot;
 use crate::shard::control::timeouts::Timeouts;
@@ -97,6 +98,7 @@ pub struct Shard<S: Environment> {
     /// The state for forwarding requests between the shards of this node.
     pub(crate) siblings: Siblings,
     pub(crate) map_fallback: MapFallback,
+    pub(crate) map_cache: MapCache,
     pub(crate) turns: u64,
     pub(crate) requests: u64,
     /// The number of ticks in this turn that have not been processed yet.
@@ -151,6 +153,7 @@ impl<S: Environment> Shard<S> {
             timeouts: Timeouts::default(),
             siblings: Siblings::default(),
             map_fallback: MapFallback::default(),
+            map_cache: MapCache::default(),
             turns: 0,
             requests: 0,
             pending_ticks: 0,

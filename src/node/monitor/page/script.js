@@ -166,6 +166,23 @@ function nodeTable(nodes) {
   ]);
 }
 
+// Each shard is a badge with its utilisation. Pointing at the badge shows the shard's busiest groups.
+function loadTable(nodes) {
+  if (!nodes.length) return remark("No node reports the load of its shards.");
+  const groups = (shard) => shard.busiest_groups
+    .map((it) => `${it.group}${it.keyspace && ` (${it.keyspace})`} ${rate(it.operations_per_second)}/s`).join(", ");
+  const tone = (percent) => (percent > 90 ? "bad" : percent > 70 ? "warn" : "good");
+  const cell = (shard) => Object.assign(element("span", `badge ${tone(shard.busy_percent)}`, shard.busy_percent),
+    { title: `shard ${shard.shard}, busiest groups: ${groups(shard) || "none"}` });
+  const fullest = (node) => node.shards.reduce((most, it) => (it.busy_percent > most.busy_percent ? it : most));
+  return table(nodes, [
+    ["Node", (it) => it.node],
+    ["Each shard", (it) => element("span", "", ...it.shards.flatMap((shard) => [cell(shard), " "])), "prose"],
+    ["Fullest", (it) => `shard ${fullest(it).shard}`],
+    ["Its busiest groups", (it) => groups(fullest(it)) || null, "prose"],
+  ]);
+}
+
 function changeTable(changes) {
   if (!changes) return remark("Unknown: the leader of group 0 did not tell them.");
   if (!changes.length) return remark("None.");
@@ -242,6 +259,7 @@ function showCluster(cluster) {
   const parts = [cluster.usage.nodes, cluster.zones, cluster.security, silences];
   draw("nodes", parts.reduce((nodes, more) => joined(nodes, more, "node"), cluster.nodes), nodeTable);
   draw("drivers", cluster.drivers, (lines) => element("div", "", ...lines.map((line) => remark(line))));
+  draw("load", cluster.load, loadTable);
   draw("changes", cluster.changes, changeTable);
   const since = (seconds) => (seconds ? `${age(Math.max(0, Date.now() - seconds * 1e3))} ago` : "never");
   const backups = cluster.backups.map((it) => ({ name: it.keyspace, backup: since(it.taken_seconds) }));

@@ -19,9 +19,10 @@
 //! * Unless the ring itself fails, the loop ends only when all operations in the ring have completed and no cold task
 //!   can make progress.
 
+use super::busy_meter::BusyMeter;
 use super::mailbox_message::{MailboxMessage, ShardVisitor};
 use super::shards::Shards;
-use crate::runtime::clock::{BootClock, nanoseconds};
+use crate::runtime::clock::{BootClock, nanoseconds, thread_cpu_ns};
 use crate::runtime::cold::blocking_threads::BlockingThreads;
 use crate::runtime::cold::disk::RingDisk;
 use crate::runtime::cold::io::{ColdIo, Request};
@@ -120,6 +121,9 @@ pub(crate) struct CoreLoop<C> {
     /// The start time of the last turn that did work, by handling a message or a completion. The periodic tick does not
     /// count as work.
     pub(super) last_work_ns: u64,
+    busy_meter: BusyMeter,
+    /// The reason why cold tasks run without glommio. It is taken when it is reported to the shard.
+    pub(super) without_glommio_because: Option<String>,
 }
 
 impl<C: Core + 'static> CoreLoop<C> {
@@ -140,6 +144,8 @@ impl<C: Core + 'static> CoreLoop<C> {
             saw_accept_backlog: false,
             busy_poll_ns: nanoseconds(poll),
             last_work_ns: 0,
+            busy_meter: BusyMeter::new(BootClock.now_ns(), thread_cpu_ns()),
+            without_glommio_because: None,
         }
     }
 
@@ -179,7 +185,9 @@ impl<C: Core + 'static> CoreLoop<C> {
                 continue;
             }
             if is_idle && self.parts.mailbox.prepare_sleep() {
+                let began_ns = BootClock.now_ns();
                 self.enter_ring(Wait::Block)?;
+                self.busy_meter.on_blocked(BootClock.now_ns() - began_ns);
                 self.parts.mailbox.mark_awake();
             } else {
                 self.enter_ring(Wait::Poll)?;
@@ -194,15 +202,20 @@ impl<C: Core + 'static> CoreLoop<C> {
     /// Polls for completions and messages without sleeping, until `busy_poll_ns` has passed since the last work.
     /// Returns whether any have arrived.
     fn busy_poll(&mut self) -> Result<bool, RuntimeError> {
-        while BootClock.now_ns() < self.last_work_ns + self.busy_poll_ns {
+        // The first poll also submits the I/O of the turn. That is work, so the time of polling begins after it.
+        let (mut began_ns, mut has_input) = (None, false);
+        while !has_input && BootClock.now_ns() < self.last_work_ns + self.busy_poll_ns {
             self.enter_ring(Wait::Poll)?;
-            if self.parts.ring.peek_completion() || self.parts.mailbox.has_input() {
-                return Ok(true);
+            began_ns.get_or_insert_with(|| BootClock.now_ns());
+            has_input = self.parts.ring.peek_completion() || self.parts.mailbox.has_input();
+            if !has_input {
+                // The kernel completes a durable write on one of its own threads, which may need this CPU.
+                std::thread::yield_now();
             }
-            // The kernel completes a durable write on one of its own threads, which may need this CPU.
-            std::thread::yield_now();
         }
-        Ok(false)
+        self.busy_meter
+            .on_polled(began_ns.map_or(0, |it| BootClock.now_ns() - it));
+        Ok(has_input)
     }
 
     /// Submits the started operations to the kernel, and collects completions.
@@ -407,6 +420,12 @@ impl<C: Core + 'static> CoreLoop<C> {
         }
         if let Some(core) = &mut self.core {
             core.on_tick();
+            if let Some(reason) = self.without_glommio_because.take() {
+                core.on_glommio_unavailable(reason);
+            }
+            if let Some(time) = self.busy_meter.end_period_if_due(now_ns, thread_cpu_ns) {
+                core.on_busy_time(time);
+            }
             let LoopParts {
                 ring,
                 network,

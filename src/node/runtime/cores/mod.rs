@@ -5,6 +5,7 @@
 //! * `driver` chooses io_uring or epoll for all threads.
 //! * `shutdown_watch` waits for a stop signal or for the end of a shard.
 //! * `core_loop` is the event loop.
+//! * `busy_meter` measures how much of its time the loop has work.
 //! * `tasks` runs the loop together with the shard's background tasks.
 //! * `stage` takes a loop through its stages, from startup to shutdown.
 //! * `accepting` accepts new connections.
@@ -13,6 +14,7 @@
 //! * `shard_core` adapts the engine's `Shard` to the interface that the loop calls.
 
 pub(crate) mod accepting;
+mod busy_meter;
 pub(crate) mod core_loop;
 pub(crate) mod driver;
 pub(crate) mod executor;

@@ -16,8 +16,8 @@ use crate::runtime::sockets::outbox::RingOutbox;
 use margay_engine::codes::Code;
 use margay_engine::limits::{STOP_REWRITE_TICKS_MAX, TICK_NS};
 use margay_engine::shard::{
-    ConnectionId, NodeFacts, NodeLocations, Notice, PeerId, Principal, RewriteStatus, Shard,
-    ShardError, SiblingMessage,
+    BusyTime, ConnectionId, NodeFacts, NodeLocations, Notice, PeerId, Principal, RewriteStatus,
+    Shard, ShardError, SiblingMessage,
 };
 use margay_engine::storage::WriteToken;
 use margay_types::{ClusterId, Incarnation, NodeId, ProcessLife, ShardId};
@@ -175,6 +175,14 @@ impl Core for ShardCore {
         if self.security.is_some() && self.ticks.is_multiple_of(SECURITY_REPORT_TICKS) {
             self.report_security();
         }
+    }
+
+    fn on_busy_time(&mut self, time: BusyTime) {
+        self.shard.on_busy_time(time);
+    }
+
+    fn on_glommio_unavailable(&mut self, reason: String) {
+        self.shard.on_glommio_unavailable(reason);
     }
 
     fn on_client_open(&mut self, connection: ConnectionId, hello: &Hello) {

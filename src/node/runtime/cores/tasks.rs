@@ -2,7 +2,7 @@
 //! of this crate that uses the async executor glommio.
 //!
 //! glommio needs io_uring, and locks memory for its own io_uring instances. If io_uring is not in use, or glommio
-//! cannot be started, the loop polls the tasks itself, in a `FuturesUnordered`.
+//! cannot be started, the loop polls the tasks itself, in a `FuturesUnordered`. `margay status` shows the reason.
 
 use super::core_loop::{CoreLoop, TaskHooks};
 use crate::runtime::core_trait::Core;
@@ -17,16 +17,19 @@ use glommio::{LocalExecutor, LocalExecutorBuilder, Placement};
 use std::cell::RefCell;
 
 /// Runs the event loop on the calling thread until the loop ends. Returns the result of `CoreLoop::run`.
-pub(super) fn run<C: Core + 'static>(core_loop: CoreLoop<C>) -> Result<Option<C>, RuntimeError> {
+pub(super) fn run<C: Core + 'static>(
+    mut core_loop: CoreLoop<C>,
+) -> Result<Option<C>, RuntimeError> {
     let parts = &core_loop.parts;
-    if parts.ring.is_uring()
-        && let Some(executor) = executor(parts.shards.ids().count())
-    {
-        return executor.run(core_loop.run(TaskHooks {
-            // The join handle is not needed, because the event loop has its own count of the tasks that have not ended.
-            spawn: &|task| drop(glommio::spawn_local(task).detach()),
-            yield_once: async || glommio::executor().yield_now().await,
-        }));
+    match executor(parts.ring.is_uring(), parts.shards.ids().count()) {
+        Ok(executor) => {
+            return executor.run(core_loop.run(TaskHooks {
+                // The join handle is not needed, because the event loop counts the tasks that have not ended.
+                spawn: &|task| drop(glommio::spawn_local(task).detach()),
+                yield_once: async || glommio::executor().yield_now().await,
+            }));
+        }
+        Err(reason) => core_loop.without_glommio_because = Some(reason),
     }
     let running = RefCell::new(FuturesUnordered::new());
     let poll_tasks = || running.borrow_mut().next().now_or_never().flatten();
@@ -38,11 +41,21 @@ pub(super) fn run<C: Core + 'static>(core_loop: CoreLoop<C>) -> Result<Option<C>
     result.expect("the loop waits only in its ring")
 }
 
-/// Creates a glommio executor. Returns `None` if the limit on locked memory is too low, or if the creation fails.
-fn executor(shard_count: usize) -> Option<LocalExecutor> {
-    let lockable_bytes = raise_limits().locked_memory_bytes;
-    if lockable_bytes.is_some_and(|it| it < shard_count as u64 * EXECUTOR_LOCKABLE_BYTES) {
-        return None;
+/// Creates a glommio executor. Otherwise returns the reason, for operators: the node does not use io_uring, the limit
+/// on locked memory is too low, or the creation has failed.
+fn executor(has_uring: bool, shard_count: usize) -> Result<LocalExecutor, String> {
+    if !has_uring {
+        return Err("it needs io_uring".to_owned());
+    }
+    let needed_bytes = shard_count as u64 * EXECUTOR_LOCKABLE_BYTES;
+    if let Some(limit_bytes) = raise_limits()
+        .locked_memory_bytes
+        .filter(|it| *it < needed_bytes)
+    {
+        let (needed, limit) = (needed_bytes >> 10, limit_bytes >> 10);
+        return Err(format!(
+            "it needs {needed} KiB of lockable memory, and `ulimit -l` is {limit}"
+        ));
     }
     let make = || {
         LocalExecutorBuilder::new(Placement::Unbound)
@@ -53,5 +66,8 @@ fn executor(shard_count: usize) -> Option<LocalExecutor> {
     };
     // glommio panics if the kernel refuses to create its first io_uring instance. That can happen despite the check
     // above, because other processes of the same user may have used up the limit on locked memory.
-    std::panic::catch_unwind(make).ok()?.ok()
+    let made = std::panic::catch_unwind(make).ok().and_then(Result::ok);
+    made.ok_or_else(|| {
+        "the kernel refused its rings; other processes may have used up `ulimit -l`".to_owned()
+    })
 }

@@ -142,6 +142,7 @@ fn role_for_operator<'a, S: Environment>(
         | Operation::Timing(_)
         | Operation::Io(_)
         | Operation::Background(_)
+        | Operation::Load(_)
         | Operation::Tuning(_)
         | Operation::Services(_)
         | Operation::Logs(_)

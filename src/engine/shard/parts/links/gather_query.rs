@@ -5,8 +5,8 @@
 
 use margay_types::{GroupId, ReplicaNumber};
 use margay_wire::admin::{
-    CommandTimes, GroupStatus, HealthReason, LeaderHint, LogsReport, QuorumsReport, ShardStatus,
-    StatusRequest, UsageReport,
+    CommandTimes, GroupStatus, HealthReason, LeaderHint, LogsReport, QuorumsReport, ShardLoad,
+    ShardStatus, StatusRequest, UsageReport,
 };
 
 /// A query that shard 0 sends to every shard of the node.
@@ -27,6 +27,8 @@ pub(crate) enum GatherQuery {
     Usage(Option<u64>),
     /// Asks for the time that commands spend in each stage of their processing.
     Times,
+    /// Asks how busy the shard is.
+    Load,
 }
 
 /// One shard's response to the `GatherQuery` of the same name.
@@ -46,6 +48,8 @@ pub(crate) enum GatherPart {
     Usage(Box<UsageReport>),
     /// The time that the shard's commands spent in each stage of their processing.
     Times(CommandTimes),
+    /// The shard's utilisation and its busiest groups.
+    Load(ShardLoad),
 }
 
 /// One shard's part of the status of a node.
@@ -80,6 +84,7 @@ parts! {
     status: Status -> StatusPart;
     leaders: Leaders -> Vec<(GroupId, LeaderHint)>;
     behind: OutdatedReplicas -> u32;
+    load: Load -> ShardLoad;
     logs: Logs -> Box<LogsReport>;
     quorums: Quorums -> QuorumsReport;
     times: Times -> CommandTimes;

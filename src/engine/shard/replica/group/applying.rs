@@ -227,7 +227,7 @@ impl Group {
         let mut answers = context.answers.take().unwrap_or_default();
         let (mut applied_bytes, mut entry_start_ns) =
             (0, context.budget.begin_timing(&context.clock));
-        let mut next_preview_at = 0;
+        let (mut next_preview_at, applied_before) = (0, self.machine.host.applied_index());
         for entry in record::trusted_records(bytes) {
             if entry.index() > self.replica.commit_index()
                 || !self.machine.state.is_running()
@@ -262,6 +262,16 @@ impl Group {
             }
         }
         context.answers = Some(answers);
+        let entries = self
+            .machine
+            .host
+            .applied_index()
+            .number()
+            .saturating_sub(applied_before.number());
+        context
+            .meters
+            .load
+            .count(self.id, &mut self.operations, entries);
         applied_bytes
     }
 

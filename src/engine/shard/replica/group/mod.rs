@@ -51,6 +51,7 @@ mod ticks;
 pub(crate) mod timers;
 
 use crate::shard::parts::Environment;
+use crate::shard::parts::load_meter::OperationCount;
 use crate::shard::replica::ShardContext;
 use crate::shard::replica::checkpoint::Checkpoints;
 use crate::shard::replica::cleaning::KeptEntries;
@@ -134,6 +135,7 @@ pub(crate) struct Group {
     pub(super) journal: GroupJournal,
     /// The attempts to load the machine's state again after it was dropped from memory.
     pub(super) reload_state: ReloadState,
+    pub(crate) operations: OperationCount,
 }
 
 /// The end of the group's log on this shard.
@@ -158,6 +160,7 @@ impl Group {
             id: identity.group(),
             ready_flags: ReadyFlags::default(),
             load_state: LoadState::Idle,
+            operations: OperationCount::default(),
             next_visit: NextVisit::default(),
             processed_tick: 0,
             alarm_tick: u64::MAX,

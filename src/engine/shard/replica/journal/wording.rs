@@ -71,6 +71,7 @@ pub(super) fn wording_of(request: &OperatorRequest, nodes: &NodeStates) -> Optio
         | Operation::Timing(_)
         | Operation::Io(_)
         | Operation::Background(_)
+        | Operation::Load(_)
         | Operation::Tuning(_)
         | Operation::Services(_)
         | Operation::ServiceState(_)

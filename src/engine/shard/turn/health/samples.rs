@@ -8,13 +8,14 @@ use crate::limits::monitor::PEER_SILENT_TICKS;
 use crate::shard::control::{SystemGroup, keyspaces};
 use crate::shard::parts::Environment;
 use crate::shard::parts::background_report::background_report;
+use crate::shard::parts::load_meter::BusyTime;
 use crate::shard::parts::meters::Counts;
 use crate::shard::replica::{Group, ShardContext};
 use crate::shard::turn::shard::Shard;
 use margay_machine::Gauges;
 use margay_types::{GroupId, NodeId, ReplicaNumber, Rules, ShardId};
 use margay_wire::admin::backup_times::LastBackup;
-use margay_wire::admin::{BackgroundReport, Formation, IoReport, NodeState};
+use margay_wire::admin::{BackgroundReport, Formation, GroupLoad, IoReport, NodeState, ShardLoad};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A copy of a shard's state and counters, without details of its groups.
@@ -36,6 +37,7 @@ pub struct ShardSample {
     pub peers: BTreeMap<NodeId, (String, bool)>,
     /// The shard's event counters.
     pub counts: Counts,
+    pub load: ShardLoad,
     /// The number of iterations of the shard's event loop.
     pub turns: u64,
     pub requests: u64,
@@ -180,6 +182,25 @@ impl Inventory {
 }
 
 impl<S: Environment> Shard<S> {
+    /// Records how busy the shard's thread was in a period that has just ended, and finds the busiest groups of that
+    /// period. Called about once a second.
+    pub fn on_busy_time(&mut self, time: BusyTime) {
+        self.context.meters.load.end_period(time, |id| {
+            let group = self.groups.get_mut(&id)?;
+            let rate = time.rate(group.operations.take());
+            Some(GroupLoad::new(
+                id,
+                group.identity.description().keyspace(),
+                rate,
+            ))
+        });
+    }
+
+    /// Records, for operators, why the shard's background tasks run without the executor glommio.
+    pub fn on_glommio_unavailable(&mut self, reason: String) {
+        self.context.meters.load.set_without_glommio(reason);
+    }
+
     /// Returns a copy of this shard's counters and state.
     #[doc(hidden)]
     pub fn sample(&self) -> ShardSample {
@@ -208,6 +229,7 @@ impl<S: Environment> Shard<S> {
             starting_replicas: self.builds.starting_count(&self.groups),
             peers: peers.collect(),
             counts: context.meters.counts().clone(),
+            load: context.meters.load.latest(context.facts.shard),
             turns: self.turns,
             requests: self.requests,
             forwarded_requests: self.siblings.forwarded_requests(),

@@ -11,7 +11,7 @@ use super::quorums::{merge_quorums, quorums_part};
 use super::usage::{merge_usage, usage_part};
 use crate::codes::Code;
 use crate::limits::{GATHER_TIMEOUT_TICKS, OVERLOADED_RETRY_MS, SCATTER_GATHERS_MAX};
-use crate::shard::control::{SystemGroup, cluster_map, upgrade};
+use crate::shard::control::{cluster_map, upgrade};
 use crate::shard::parts::links::gather_query::{GatherPart, GatherQuery};
 use crate::shard::parts::links::sibling_window::SiblingWindow;
 use crate::shard::parts::reason::reason;
@@ -21,8 +21,8 @@ use crate::shard::replica::ShardContext;
 use crate::shard::turn::shard::Shard;
 use margay_types::ShardId;
 use margay_wire::admin::{
-    CommandTimes, HealthReason, LogsRequest, QuorumsRequest, StatusRequest, TuningReport,
-    TuningRequest, UsageRequest,
+    CommandTimes, HealthReason, LoadReport, LoadRequest, LogsRequest, QuorumsRequest,
+    StatusRequest, TuningReport, TuningRequest, UsageRequest,
 };
 use margay_wire::client::ResponseHead;
 use margay_wire::refusal::Refusal;
@@ -138,6 +138,9 @@ impl<S: Environment> Shard<S> {
                 GatherPart::Usage(Box::new(usage_part(&self.groups, &self.context)))
             }
             GatherQuery::Times => GatherPart::Times(self.context.meters.stages().times()),
+            GatherQuery::Load => {
+                GatherPart::Load(self.context.meters.load.latest(self.context.facts.shard))
+            }
             GatherQuery::Leaders => GatherPart::Leaders(cluster_map::leader_hints(&self.groups)),
             GatherQuery::OutdatedReplicas => {
                 GatherPart::OutdatedReplicas(upgrade::count_behind(&self.groups, &self.context))
@@ -207,9 +210,12 @@ impl<S: Environment> Shard<S> {
             }
             GatherQuery::Leaders => {
                 let hints = parts.filter_map(GatherPart::leaders).flatten().collect();
-                let system = &mut SystemGroup::of(&mut self.groups, &mut self.context);
-                cluster_map::map(system, &hints)
-                    .and_then(|map| cluster_map::send_maps(system, &gather.to, map))
+                self.map_cache.build_and_send(
+                    &mut self.groups,
+                    &mut self.context,
+                    &gather.to,
+                    hints,
+                )
             }
             GatherQuery::OutdatedReplicas => {
                 // The answer is the number of replicas that still use old versions. A silent shard may have such
@@ -246,6 +252,10 @@ impl<S: Environment> Shard<S> {
                     .fold(report.times, CommandTimes::plus);
                 self.context.send_answer::<TuningRequest>(to, &report)
             }
+            GatherQuery::Load => {
+                let report = LoadReport::new(parts.filter_map(GatherPart::load).collect());
+                self.context.send_answer::<LoadRequest>(to, &report)
+            }
             GatherQuery::Quorums => {
                 let mut report = merge_quorums(parts.filter_map(GatherPart::quorums));
                 report.wanted = self.changes.wanted_voters();
@@ -257,11 +267,15 @@ impl<S: Environment> Shard<S> {
         }
     }
 
-    /// Starts one gather for all pending requests for the cluster map, which lists the locations and leaders of the
-    /// groups.
+    /// Answers the pending requests for the cluster map, which lists the locations and leaders of the groups. Starts
+    /// one gather for all of them, unless the cached map is current.
     pub(crate) fn gather_for_maps(&mut self) {
         let due = self.context.deferred_reads.take_map_requests();
-        if !due.is_empty() {
+        if !due.is_empty()
+            && !self
+                .map_cache
+                .try_send(&self.groups, &mut self.context, &due)
+        {
             self.gather_or_refuse(due, GatherQuery::Leaders);
         }
     }

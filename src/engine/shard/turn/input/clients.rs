@@ -294,6 +294,10 @@ impl<S: Environment> Shard<S> {
         };
         let (group, context) = self.client_group(query.group)?;
         context.meters.on_query();
+        context
+            .meters
+            .load
+            .count(query.group, &mut group.operations, 1);
         group.on_query(context, to, session, &query, option);
         if let Some(session) = session {
             group.note_session_activity(context, session);

@@ -59,6 +59,7 @@ impl<S: Environment> Shard<S> {
             Operation::Status(request) => return self.gather(to, GatherQuery::Status(request)),
             Operation::Logs(_) => return self.gather(to, GatherQuery::Logs),
             Operation::Quorums(_) => return self.gather(to, GatherQuery::Quorums),
+            Operation::Load(_) => return self.gather(to, GatherQuery::Load),
             Operation::Tuning(_) => return self.gather(to, GatherQuery::Times),
             Operation::Usage(_) => {
                 return {

@@ -58,10 +58,10 @@ impl FillStage {
 
 /// Returns the number of bytes of the backup that `step` carries.
 fn payload_bytes(step: &RestoreStep) -> usize {
-    match &step.action {
-        RestoreAction::Chunk(_, payload) | RestoreAction::Entries(payload) => payload.bytes().len(),
-        _ => 0,
-    }
+    let (RestoreAction::Chunk(_, payload) | RestoreAction::Entries(payload)) = &step.action else {
+        return 0;
+    };
+    payload.bytes().len()
 }
 
 /// The result of polling the members of a group.

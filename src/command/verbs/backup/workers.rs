@@ -17,7 +17,7 @@ use std::sync::mpsc::{Receiver, channel};
 use std::sync::{Mutex, PoisonError};
 use std::thread;
 
-/// The maximum number of workers. A worker of a backup needs about 8 MiB, mostly for its compressor.
+/// The maximum number of workers. A worker of a backup needs about 12 MiB for its compressor and its chunks.
 /// Test: `the_number_of_workers_grows_with_the_shards_up_to_its_limits`.
 const WORKERS_MAX: usize = 64;
 

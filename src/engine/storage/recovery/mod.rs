@@ -112,7 +112,7 @@ pub async fn recover<D: Disk>(
         damaged_count,
         segments_with_cancellations,
         mut groups,
-    } = analyze(&disk, directory, &manifest).await?;
+    } = Box::pin(analyze(&disk, directory, &manifest)).await?;
     refuse_damage_without_peers(directory, &groups, options.peers)?;
     let mut files = LogFiles {
         disk,
@@ -120,7 +120,7 @@ pub async fn recover<D: Disk>(
         manifest_files,
         manifest,
     };
-    let outcome = files.restart(&chain, &listed_segments, options).await?;
+    let outcome = Box::pin(files.restart(&chain, &listed_segments, options)).await?;
     let report = RecoveryReport {
         batch_count: chain.links.len(),
         cut_count: chain.cut_off.len(),

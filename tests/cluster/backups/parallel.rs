@@ -41,9 +41,10 @@ fn cluster_with_wide_keyspace(nodes: usize) -> Cluster {
             key: key.as_bytes(),
             value: &value,
         };
-        keyspace.of(&key).call(&put).unwrap().unwrap();
+        let answer = keyspace.of(&key).call(&put).expect("the group answers");
+        answer.expect("the value is stored");
     }
-    client.close().unwrap();
+    client.close().expect("the session ends");
     cluster
 }
 
@@ -56,8 +57,9 @@ fn assert_all_values(cluster: &Cluster, keyspace: &str) {
             key: key.as_bytes(),
         };
         let answer = keyspace.of(&key).ask(&get, QueryLevel::Linearizable);
-        let answer = answer.unwrap();
-        let found = answer.value().unwrap().expect("the key was restored");
+        let answer = answer.expect("the group answers");
+        let found = answer.value().expect("the answer decodes");
+        let found = found.expect("the key was restored");
         assert!(found.value == value_of(number), "key {key} differs");
     }
 }
@@ -132,12 +134,14 @@ fn a_piped_backup_of_many_groups_survives_an_interruption_and_restarted_nodes() 
 
 /// Waits until the single node is receiving the states of several groups of the restore of `backup`.
 fn await_concurrent_uploads(cluster: &Cluster, backup: &Path) {
-    let manifest = fs::read(backup.join("manifest.json")).unwrap();
-    let manifest: Value = serde_json::from_slice(&manifest).unwrap();
-    let saved_groups = manifest["keyspaces"][0]["groups"].as_array().unwrap();
+    let manifest = fs::read(backup.join("manifest.json")).expect("the backup is complete");
+    let manifest: Value = serde_json::from_slice(&manifest).expect("the manifest is JSON");
+    let saved_groups = manifest["keyspaces"][0]["groups"].as_array();
+    let saved_groups = saved_groups.expect("the manifest lists the groups");
     let mut line = Line::to(cluster.endpoints()[0].clone());
     let mut is_receiving = |(saved, group): &(&Value, u32)| {
-        let hash = u128::from_str_radix(saved["state"]["hash"].as_str().unwrap(), 16).unwrap();
+        let hash = saved["state"]["hash"].as_str().expect("a state has a hash");
+        let hash = u128::from_str_radix(hash, 16).expect("the hash is hexadecimal");
         let look = RestoreStep::new(GroupId::new(*group), hash, RestoreAction::Look);
         let stage = line.ask(&look, Deadline::after(Duration::from_secs(30)));
         matches!(stage, Ok(RestoreStage::WantsChunk(1..)))
@@ -180,4 +184,31 @@ fn a_restore_of_many_groups_is_repeated_after_a_kill_and_after_an_error_in_one_g
 
     cluster.succeeds(&restore);
     assert_all_values(&cluster, "wide");
+}
+
+#[test]
+fn backup_and_restore_raise_a_low_limit_on_open_files() {
+    let cluster = cluster_with_wide_keyspace(1);
+    let to = cluster.directory().join("backup");
+    let create = ["backup", "create", "--to", text(&to)];
+    let restore = [
+        "restore",
+        "--from",
+        text(&to),
+        "--keyspace",
+        "wide",
+        "--as",
+        "copy",
+    ];
+    for arguments in [&create[..], &restore[..]] {
+        let plain = margay(arguments);
+        let mut limited = Command::new("sh");
+        limited.args(["-c", r#"ulimit -Sn 8 && exec "$0" "$@""#]);
+        limited.arg(plain.get_program()).args(plain.get_args());
+        limited.args(["-e", &cluster.endpoints()[0], "--timeout", "30s"]);
+        for (name, _) in plain.get_envs() {
+            limited.env_remove(name);
+        }
+        demand(&limited.output().unwrap(), 0, &[]);
+    }
 }

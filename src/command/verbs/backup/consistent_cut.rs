@@ -127,6 +127,10 @@ impl ConsistentCut {
         let timeout = nodes.globals.timeout();
         cut.send_until_done(HoldAction::Hold, timeout, pacer)?;
         cut.send_until_done(HoldAction::Release, timeout, pacer)?;
+        // The leaders have just answered, so a timeout during an earlier attempt must not fail this attempt too.
+        for (node, _) in cut.pins.values() {
+            nodes.mark_answering(*node);
+        }
         Ok(cut)
     }
 

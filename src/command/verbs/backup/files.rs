@@ -17,6 +17,10 @@ use std::rc::Rc;
 use xxhash_rust::xxh3::Xxh3;
 use zstd::{Decoder, Encoder};
 
+/// The zstd level of a backup's files. With the default level, compression takes more processor time than anything
+/// else in a backup, and each of the files that are written at once needs several times the memory.
+const COMPRESSION_LEVEL: i32 = 1;
+
 /// Returns the error for a failure to write `path`, which is a new backup or one of its files.
 pub(super) fn write_failure(path: &Path, reason: impl Display) -> Failure {
     Failure::new(Code::BackupNotWritten)
@@ -65,7 +69,7 @@ impl Writer {
                 hash: Box::default(),
                 bytes: 0,
             };
-            let mut encoder = Encoder::new(hashing_writer, zstd::DEFAULT_COMPRESSION_LEVEL)?;
+            let mut encoder = Encoder::new(hashing_writer, COMPRESSION_LEVEL)?;
             encoder.include_checksum(true)?;
             Ok(BufWriter::new(encoder))
         });

@@ -303,8 +303,9 @@ impl GroupRestore<'_, '_> {
         let mut deadline = self.nodes.globals.deadline();
         let is_end = matches!(step.action, RestoreAction::End(_));
         // A node refuses a chunk until its allowance for background I/O permits it. Each retry sends the chunk again,
-        // so the pause grows, and only one worker at a time retries with a node. If all did, they would flood the
-        // network, and the unlucky ones would time out while the others made progress.
+        // so the pause grows. After `NotReady` for a step with data, the workers also take turns to retry with that
+        // node. Otherwise they would flood the network, and some would time out while the others made progress. Other
+        // temporary refusals, such as `NoSpace`, are retried without waiting for a turn.
         let (mut pause, retry_lock) = (SHORT_PAUSE, self.nodes.retry_lock(node));
         let mut turn = None;
         loop {

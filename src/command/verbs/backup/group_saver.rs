@@ -386,7 +386,9 @@ impl GroupSaver<'_, '_> {
         let steps: Vec<_> = numbers
             .map(|it| BackupStep::new(self.group, self.pin_id, BackupAction::Chunk(it)))
             .collect();
-        let answers = self.nodes.ask_batch(node, self.group, &steps);
+        let answers = self.within_fetch_limit(node, |saver| {
+            Ok(saver.nodes.ask_batch(node, saver.group, &steps))
+        })?;
         let mut chunks = Vec::new();
         for (position, answer) in answers.into_iter().flatten().enumerate() {
             match answer {
@@ -406,13 +408,29 @@ impl GroupSaver<'_, '_> {
     }
 
     fn fetch_piece(&mut self, node: NodeId, action: BackupAction) -> Result<Blob, AttemptError> {
-        match self.ask_with_retries(node, &BackupStep::new(self.group, self.pin_id, action))? {
+        let step = BackupStep::new(self.group, self.pin_id, action);
+        match self.within_fetch_limit(node, |saver| saver.ask_with_retries(node, &step))? {
             Ok(BackupAnswer::Piece(piece)) => {
                 self.pacer.record_transfer(piece.bytes().len())?;
                 Ok(piece)
             }
             other => Err(AttemptError::Retry(unexpected_answer_text(other))),
         }
+    }
+
+    /// Waits until this worker may request pieces from `node`, and calls `fetch`. The time that `fetch` takes adjusts
+    /// the node's limit (see the module `request_limit`).
+    fn within_fetch_limit<T>(
+        &mut self,
+        node: NodeId,
+        fetch: impl FnOnce(&mut Self) -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
+        let limit = self.nodes.fetch_limit(node);
+        let _permit = limit.acquire();
+        // The command may have been interrupted during the wait.
+        self.pacer.add_progress(0)?;
+        let stopwatch = Deadline::after(Duration::ZERO);
+        fetch(self).inspect(|_| limit.adapt(stopwatch.elapsed()))
     }
 
     /// Sends a request. Repeats it after a temporary refusal, until the timeout. If the node cannot be reached, repeats

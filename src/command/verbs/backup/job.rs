@@ -61,8 +61,9 @@ enum Phase {
 
 /// Sends the groups their states, several at a time, and opens the groups once a quorum of each has its state.
 ///
-/// All groups finish one phase before the next begins. So no worker waits for replication or for a commit while another
-/// group has work left, and no group opens before all are ready.
+/// All groups finish one phase before the next begins. So the workers send all states before they wait for replication,
+/// and ask all groups to open before they wait for a commit. No group opens before all are ready. A later phase still
+/// sends a state again if the member that had received it is lost.
 fn fill_and_open(
     groups: &[(GroupId, &Source)],
     nodes: &NodeConnections,

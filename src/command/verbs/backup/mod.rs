@@ -43,6 +43,7 @@ mod pacer;
 mod packing;
 mod plan;
 mod report;
+mod request_limit;
 mod restore;
 mod retention;
 mod running;
@@ -61,6 +62,7 @@ pub(super) use import::preview_import;
 use crate::terminal::{Console, Globals, Outcome};
 use clap::{Args, Subcommand};
 use margay_machine::Registry;
+use margay_node::runtime::resource_limits;
 
 pub(crate) use restore::Restore;
 
@@ -84,6 +86,8 @@ impl Backup {
         globals: &Globals,
         machines: &Registry,
     ) -> Outcome {
+        // The workers' files and connections may exceed the usual soft limit on open files.
+        let _raised = resource_limits::raise_limits();
         match &self.verb {
             Verb::Create(create) => create.execute(console, globals, machines),
             Verb::Verify(verify) => verify.execute(console),

@@ -5,6 +5,8 @@
 //!
 //! The nodes are taken from the *cluster map*, which lists the cluster's nodes and the members of each Raft group.
 
+use super::request_limit::RequestLimit;
+use super::workers::WORKERS_MAX;
 use crate::cluster::node_tables::fetch_table;
 use crate::cluster::{in_parallel, read_map, with_fallback_nodes};
 use crate::terminal::Globals;
@@ -25,10 +27,14 @@ const IDENTITY_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 /// full timeout again for every group on that node.
 pub(super) const TIMEOUT_BACKOFF: Duration = Duration::from_secs(2);
 
-/// The maximum number of idle connections. Beyond it, the least recently used connection is closed, so that a cluster
-/// with many nodes and shards does not exhaust the command's file descriptors.
+/// The maximum number of idle connections. Beyond it, the least recently used connection is closed. The connections in
+/// use, the connections of the module `shards`, and the workers' files need further file descriptors.
 /// Test: `the_least_recently_used_connection_is_closed`.
 const IDLE_CONNECTIONS_MAX: usize = 256;
+
+/// The maximum number of the workers' connections to one shard. A shard that has its maximum of clients admits only a
+/// few operators more, and the workers must leave room for other commands.
+const CONNECTIONS_PER_SHARD_MAX: usize = 4;
 
 /// Returns whether the cluster confirms that `keyspace` was deleted, even if a new keyspace has taken its name. Returns
 /// `false` if the cluster does not answer, or answers with a list of keyspaces that is older than `keyspace`.
@@ -38,18 +44,52 @@ pub(super) fn is_deleted(globals: &Globals, keyspace: &Keyspace) -> bool {
         .is_ok_and(|list| list.index >= keyspace.created && !list.keyspaces.iter().any(is_same))
 }
 
+/// What the command has last observed of a node.
+#[derive(Clone, Copy)]
+enum NodeStatus {
+    Answering,
+    /// A request has timed out, and the node is skipped until this time.
+    SkippedUntil(Deadline),
+}
+
 /// The connections that the threads of a command share.
 #[derive(Default)]
 struct ConnectionPool {
     /// The idle connections, from the least to the most recently used.
     idle: VecDeque<(NodeId, ShardId, Line)>,
-    /// The nodes whose requests have timed out, each with the time until which it is skipped.
-    skipped_until: BTreeMap<NodeId, Deadline>,
+    /// The status of each node that has answered or timed out.
+    statuses: BTreeMap<NodeId, NodeStatus>,
+    /// Limits the connections in use. A connection is opened only if none is idle, so this limits the total too.
+    shard_limits: BTreeMap<(NodeId, ShardId), Arc<RequestLimit>>,
+    /// See `NodeConnections::fetch_limit`.
+    fetch_limits: BTreeMap<NodeId, Arc<RequestLimit>>,
     /// See `NodeConnections::retry_lock`.
     retry_locks: BTreeMap<NodeId, Arc<Mutex<()>>>,
 }
 
 impl ConnectionPool {
+    /// Returns how long a new connection to `node` may take, or `None` while the node is skipped.
+    ///
+    /// A node that has answered gets the full `timeout`. Connections also open in the middle of a transfer, where a
+    /// short pause of the node must not end the attempt. Any other node may be down, and gets only `identity_timeout`.
+    fn connect_timeout(
+        &self,
+        node: NodeId,
+        identity_timeout: Duration,
+        timeout: Duration,
+    ) -> Option<Duration> {
+        match self.statuses.get(&node) {
+            Some(NodeStatus::Answering) => Some(timeout.max(identity_timeout)),
+            Some(NodeStatus::SkippedUntil(until)) if until.left().is_some() => None,
+            Some(NodeStatus::SkippedUntil(_)) | None => Some(identity_timeout),
+        }
+    }
+
+    fn shard_limit(&mut self, node: NodeId, shard: ShardId) -> Arc<RequestLimit> {
+        let new = || RequestLimit::new(CONNECTIONS_PER_SHARD_MAX, CONNECTIONS_PER_SHARD_MAX).into();
+        Arc::clone(self.shard_limits.entry((node, shard)).or_insert_with(new))
+    }
+
     fn take(&mut self, node: NodeId, shard: ShardId) -> Option<Line> {
         let position = self
             .idle
@@ -150,27 +190,29 @@ impl NodeConnections {
 
     /// Sends requests to the shard of `node` that runs `group`, in one round trip and without retries. Returns the
     /// answer or the refusal for each request. Fails immediately if a request to that node has recently timed out.
+    /// Waits first if other workers use all connections to that shard.
     pub(super) fn ask_batch<Q: Question>(
         &self,
         node: NodeId,
         group: GroupId,
         questions: &[Q],
     ) -> Result<Vec<Result<Q::Answer, OperatorError>>, OperatorError> {
-        let endpoint = self.endpoint(node).ok_or(OperatorError::NoAddress)?;
-        let skipped_until = self.pool().skipped_until.get(&node).copied();
-        if skipped_until.is_some_and(|until| until.left().is_some()) {
-            return Err(OperatorError::TimedOut {
-                address: endpoint.address,
-            });
-        }
+        let mut endpoint = self.endpoint(node).ok_or(OperatorError::NoAddress)?;
         let shard_count = self.map.node(node).map(|it| it.shards).filter(|it| *it > 0);
         let shard = shard_count.map_or(ShardId::ANY, |count| group.shard(count));
+        let shard_limit = self.pool().shard_limit(node, shard);
+        let (_permit, timeout) = (shard_limit.acquire(), self.globals.timeout());
+        let connect_timeout = self.pool().connect_timeout(node, endpoint.timeout, timeout);
+        endpoint.timeout = connect_timeout.ok_or_else(|| OperatorError::TimedOut {
+            address: endpoint.address.clone(),
+        })?;
         let idle = self.pool().take(node, shard);
         let connection = idle.map_or_else(|| endpoint.connect(shard).map(|it| it.0), Ok);
         let deadline = self.globals.deadline();
         let answers = connection.and_then(|mut connection| {
-            let answers = connection.ask_batch(questions, self.globals.timeout())?;
+            let answers = connection.ask_batch(questions, timeout)?;
             self.pool().put_back(node, shard, connection);
+            self.mark_answering(node);
             Ok(answers)
         });
         if let Err(error) = &answers
@@ -180,11 +222,23 @@ impl NodeConnections {
             // If the node has restarted, its other connections are broken too. Each of them would cost a retry.
             pool.idle.retain(|it| it.0 != node);
             if matches!(error, OperatorError::TimedOut { .. }) || deadline.left().is_none() {
-                pool.skipped_until
-                    .insert(node, Deadline::after(TIMEOUT_BACKOFF));
+                let until = Deadline::after(TIMEOUT_BACKOFF);
+                pool.statuses.insert(node, NodeStatus::SkippedUntil(until));
             }
         }
         answers
+    }
+
+    /// Records that `node` has just answered a request. The node is no longer skipped, and gets the full timeout for
+    /// new connections.
+    pub(super) fn mark_answering(&self, node: NodeId) {
+        self.pool().statuses.insert(node, NodeStatus::Answering);
+    }
+
+    /// Returns the limit on the workers of a backup that wait for pieces from `node` at the same time.
+    pub(super) fn fetch_limit(&self, node: NodeId) -> Arc<RequestLimit> {
+        let new = || RequestLimit::new(1, WORKERS_MAX).into();
+        Arc::clone(self.pool().fetch_limits.entry(node).or_insert_with(new))
     }
 
     /// Returns the lock with which the workers of a restore take turns to repeat data that `node` has refused.
@@ -284,5 +338,23 @@ mod tests {
         }
         let is_idle = [0, 1, 1].map(|shard| pool.take(node, ShardId::new(shard)).is_some());
         assert_eq!(is_idle, [false, true, false]);
+    }
+
+    #[test]
+    fn only_a_node_that_has_answered_gets_the_full_timeout_to_connect() {
+        let (mut pool, node) = (ConnectionPool::default(), NodeId::new(1));
+        let [short, full, long] = [1, 5, 3_600].map(Duration::from_secs);
+        assert_eq!(pool.connect_timeout(node, short, full), Some(short));
+        let skipped_for = |time| NodeStatus::SkippedUntil(Deadline::after(time));
+        let statuses = [
+            skipped_for(long),
+            NodeStatus::Answering,
+            skipped_for(Duration::ZERO),
+        ];
+        let timeouts = statuses.map(|status| {
+            pool.statuses.insert(node, status);
+            pool.connect_timeout(node, short, full)
+        });
+        assert_eq!(timeouts, [None, Some(full), Some(short)]);
     }
 }

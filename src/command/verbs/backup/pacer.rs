@@ -124,6 +124,8 @@ pub(super) struct Pacer<'a> {
     bytes: (u64, u64),
     /// Whether the signal handlers are installed.
     has_handlers: std::cell::Cell<bool>,
+    /// Whether this pacer has returned an error because another worker had failed.
+    has_reported_cancellation: bool,
 }
 
 impl CommandState {
@@ -179,6 +181,7 @@ impl<'a> Pacer<'a> {
             text: String::new(),
             bytes: (0, 0),
             has_handlers: false.into(),
+            has_reported_cancellation: false,
         }
     }
 
@@ -259,10 +262,16 @@ impl<'a> Pacer<'a> {
         self.bytes.0 += bytes as u64;
         self.draw_if_due(Self::task_progress);
         let is_cancelled = matches!(&self.output, Output::Worker(link, _) if link.is_cancelled());
+        self.has_reported_cancellation |= is_cancelled;
         match is_cancelled || self.command.is_interrupted.load(Ordering::Relaxed) {
             true => Err(Failure::new(Code::BackupNotTaken).with("reason", "it was interrupted")),
             false => Ok(()),
         }
+    }
+
+    /// Returns whether this pacer has returned an error because another worker had failed.
+    pub(super) const fn has_reported_cancellation(&self) -> bool {
+        self.has_reported_cancellation
     }
 
     /// Prints a line that the progress bar does not overwrite.

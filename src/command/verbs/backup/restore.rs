@@ -29,6 +29,7 @@ use margay_engine::codes::{Code, Exit, Failure, program};
 use margay_engine::limits::REPLICAS_DEFAULT;
 use margay_json::Catalog;
 use margay_machine::Registry;
+use margay_node::runtime::resource_limits;
 use margay_wire::admin::backup::KeyspaceRestore;
 use margay_wire::admin::{Intent, KeyspaceCreate, Map, Spread};
 use serde::Serialize;
@@ -135,6 +136,8 @@ impl Restore {
         if self.dry_run && self.only.is_empty() {
             return Ok(console.usage_error("--dry-run is for --only"));
         }
+        // The workers' files and connections may exceed the usual soft limit on open files.
+        let _raised = resource_limits::raise_limits();
         let mut pacer = Pacer::new(console, self.rate);
         let inputs: Result<Vec<_>, _> = self
             .from

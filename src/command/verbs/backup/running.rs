@@ -189,6 +189,9 @@ impl Backup<'_, '_> {
                     let Some(keyspace) = found.cloned() else {
                         return Ok(Some(format!("group {group}: {reason}")));
                     };
+                    if self.is_full_backup {
+                        require_closed_if_restoring(&self.nodes.globals, &keyspace, &reason)?;
+                    }
                     self.leave_out(&keyspace, &reason)?;
                     continue;
                 }
@@ -376,6 +379,7 @@ impl Backup<'_, '_> {
                 if !is_full_backup {
                     return Err(named_keyspace_failure(keyspace, &reason).into());
                 }
+                require_closed_if_restoring(&nodes.globals, keyspace, &reason)?;
                 omission.get_or_init(|| reason);
                 Ok(None)
             },
@@ -383,14 +387,10 @@ impl Backup<'_, '_> {
     }
 
     /// Omits a keyspace from the backup because it was deleted, or is still waiting for a restore to give it a state.
-    /// Fails instead if the operator has named the keyspace, or if it is being restored and one of its groups may
-    /// already serve clients.
+    /// Fails instead if the operator has named the keyspace.
     fn leave_out(&mut self, keyspace: &Keyspace, reason: &str) -> Result<(), Failure> {
         if !self.is_full_backup {
             return Err(named_keyspace_failure(keyspace, reason));
-        }
-        if reason == BackupAnswer::BEING_RESTORED {
-            require_closed(&self.nodes.globals, keyspace)?;
         }
         keyspace
             .groups
@@ -433,10 +433,20 @@ impl Backup<'_, '_> {
     }
 }
 
-/// Fails unless all groups of `keyspace` are still being restored, and so are closed to clients. An open group may have
-/// acknowledged commands, so the backup must not omit its keyspace. A group that a restore starts empty can open before
-/// the others.
-fn require_closed(globals: &Globals, keyspace: &Keyspace) -> Result<(), Failure> {
+/// If the `reason` to omit `keyspace` is that it is being restored, fails unless all its groups are still closed to
+/// clients. An open group may have acknowledged commands, so the backup must not omit its keyspace. A group that a
+/// restore starts empty can open before the others.
+///
+/// Call this as soon as the reason is known. If it were called later, a restore that has finished in the meantime would
+/// fail the backup.
+fn require_closed_if_restoring(
+    globals: &Globals,
+    keyspace: &Keyspace,
+    reason: &str,
+) -> Result<(), Failure> {
+    if reason != BackupAnswer::BEING_RESTORED {
+        return Ok(());
+    }
     let closed = groups_being_restored(globals);
     match keyspace.groups.iter().find(|it| !closed.contains(it)) {
         None => Ok(()),

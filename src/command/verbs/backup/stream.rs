@@ -23,7 +23,7 @@ use std::os::fd::AsFd;
 use std::os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tempfile::TempDir;
 
 const PIECE_BYTES: usize = 64 << 10;
@@ -111,8 +111,9 @@ impl Write for &InterruptibleFile {
 /// Writes a tar archive to standard output, and owns the private folder in which the files are staged.
 pub(super) struct ArchiveWriter {
     output: InterruptibleFile,
-    /// Held while a file is being sent, so that the files of several workers are not interleaved.
-    send_lock: Mutex<()>,
+    /// The error of the first `send` that has failed. The archive may then end in the middle of a file, so nothing more
+    /// may be appended. The lock is held during a `send`, so that the files of several workers are not interleaved.
+    first_failure: Mutex<Option<Failure>>,
     pub(super) folder: TempDir,
 }
 
@@ -136,17 +137,21 @@ impl ArchiveWriter {
             .map_err(|error| super::files::write_failure(&std::env::temp_dir(), error))?;
         Ok(Self {
             output,
-            send_lock: Mutex::default(),
+            first_failure: Mutex::default(),
             folder,
         })
     }
 
-    /// Appends a file to the archive, and deletes the file.
+    /// Locks the archive. Fails if an earlier `send` has failed.
+    fn lock_intact(&self) -> Result<MutexGuard<'_, Option<Failure>>, Failure> {
+        let first_failure = self.first_failure.lock();
+        let first_failure = first_failure.unwrap_or_else(PoisonError::into_inner);
+        (*first_failure).clone().map_or(Ok(first_failure), Err)
+    }
+
+    /// Appends a file to the archive, and deletes the file. After an error, each later `send` and `finish` fails too.
     pub(super) fn send(&self, path: &Path) -> Result<(), Failure> {
-        let _guard = self
-            .send_lock
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut first_failure = self.lock_intact()?;
         let send = || {
             let (mut file, mut header) = (File::open(path)?, tar::Header::new_gnu());
             let size = file.metadata()?.len();
@@ -166,7 +171,7 @@ impl ArchiveWriter {
             )?;
             fs::remove_file(path)
         };
-        send().map_err(send_failure)
+        send().map_err(|error| first_failure.insert(send_failure(error)).clone())
     }
 
     /// Writes the end marker of the archive, which is two zero blocks of 512 bytes.
@@ -174,6 +179,7 @@ impl ArchiveWriter {
     /// If the output is a pipe, first waits until the reader has drained it. Otherwise a small backup could fit into
     /// the pipe's buffer, and be reported as written although it is never read.
     pub(super) fn finish(&self, pacer: &mut Pacer<'_>) -> Result<(), Failure> {
+        let _guard = self.lock_intact()?;
         let kind = self
             .output
             .file
@@ -395,4 +401,33 @@ fn read_failure(reason: impl Display) -> Failure {
         .remedy(
             "see whether the command before the pipe has failed, or use another copy of the backup",
         )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn nothing_is_appended_after_a_file_that_was_sent_in_part() {
+        let ((mut reader, writer), mut pacer) = (io::pipe().unwrap(), Pacer::without_output(None));
+        let archive = ArchiveWriter {
+            output: InterruptibleFile::new(writer, &pacer).unwrap(),
+            first_failure: Mutex::default(),
+            folder: private_folder().unwrap(),
+        };
+        let (path, is_interrupted) = (archive.folder.path().join("file"), pacer.interrupt_flag());
+        fs::write(&path, vec![7; 4 << 20]).unwrap();
+        // The file does not fit into the pipe, so the output fails in the middle of the file.
+        let reading = std::thread::spawn(move || {
+            reader.read_exact(&mut [0]).unwrap();
+            is_interrupted.store(true, Ordering::SeqCst);
+            io::copy(&mut reader, &mut io::sink()).unwrap()
+        });
+        let failure = archive.send(&path).unwrap_err();
+        pacer.interrupt_flag().store(false, Ordering::SeqCst);
+        assert_eq!(archive.send(&path), Err(failure.clone()));
+        assert_eq!(archive.finish(&mut pacer), Err(failure));
+        drop(archive);
+        assert!(reading.join().unwrap() < 4 << 20);
+    }
 }

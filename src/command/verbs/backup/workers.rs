@@ -2,12 +2,15 @@
 //!
 //! The work for one group mostly waits: for a round trip, for a disk, or for the one shard (event loop) that runs the
 //! group. Taking the groups one after the other would leave the other shards of the cluster idle. So several *workers*
-//! each take the next group that is left. A worker streams its group, so the command's memory depends on the number of
-//! workers, and not on the size of the backup.
+//! each take the next group that is left. A worker streams its group, so it has only a few chunks of the state in
+//! memory. The temporary folder of a streamed backup may be in memory too, and is limited by the module `target`.
 //!
-//! The first error stops all workers. Only the calling thread prints, so the workers send it their progress.
+//! After the first error, each other worker stops when it next uses its pacer. A worker that is blocked, for example on
+//! a full pipe, stops only after that wait. Only the calling thread prints, so the workers send it their progress.
 
-use super::pacer::{Pacer, WorkerEvent};
+use super::pacer::{AttemptError, Pacer, WorkerEvent};
+use margay_engine::codes::Failure;
+use margay_node::runtime::host::memory;
 use margay_node::runtime::huge_pages;
 use std::collections::BTreeMap;
 use std::num::NonZero;
@@ -17,9 +20,14 @@ use std::sync::mpsc::{Receiver, channel};
 use std::sync::{Mutex, PoisonError};
 use std::thread;
 
-/// The maximum number of workers. A worker of a backup needs about 12 MiB for its compressor and its chunks.
+/// The maximum number of workers.
 /// Test: `the_number_of_workers_grows_with_the_shards_up_to_its_limits`.
-const WORKERS_MAX: usize = 64;
+pub(super) const WORKERS_MAX: usize = 64;
+
+/// The memory that the process must be allowed to use for each worker. A worker of a backup needs about 12 MiB for its
+/// compressor and its chunks. The rest is left for the remainder of the command.
+/// Test: `the_number_of_workers_grows_with_the_shards_up_to_its_limits`.
+const MEMORY_BYTES_PER_WORKER: u64 = 32 << 20;
 
 /// The number of transfers for each shard of a node. While one waits for the command, the other keeps the shard busy.
 const TRANSFERS_PER_SHARD: usize = 2;
@@ -29,13 +37,24 @@ const TRANSFERS_PER_PROCESSOR_MAX: usize = 4;
 
 /// Returns the number of workers for work that involves only local files.
 pub(super) fn local_worker_count() -> usize {
-    let processors = thread::available_parallelism().map_or(1, NonZero::get);
-    processors.min(WORKERS_MAX)
+    processor_count().min(workers_fitting(memory::limit_bytes()))
 }
 
 /// Returns the number of groups to transfer at once, to or from nodes with up to `shards` shards.
 pub(super) fn transfer_worker_count(shards: u16, pacer: &Pacer<'_>) -> usize {
-    transfers_for(shards, local_worker_count()).min(pacer.transfers_max())
+    transfers_for(shards, processor_count())
+        .min(workers_fitting(memory::limit_bytes()))
+        .min(pacer.transfers_max())
+}
+
+fn processor_count() -> usize {
+    thread::available_parallelism().map_or(1, NonZero::get)
+}
+
+/// Returns the number of workers for a process that may use `limit_bytes` of memory. It is at least 1.
+fn workers_fitting(limit_bytes: Option<u64>) -> usize {
+    let count = limit_bytes.unwrap_or(u64::MAX) / MEMORY_BYTES_PER_WORKER;
+    usize::try_from(count).map_or(WORKERS_MAX, |it| it.clamp(1, WORKERS_MAX))
 }
 
 fn transfers_for(shards: u16, processors: usize) -> usize {
@@ -44,12 +63,38 @@ fn transfers_for(shards: u16, processors: usize) -> usize {
         .min(WORKERS_MAX)
 }
 
+/// An error of the work on one item.
+pub(super) trait WorkerError: Send {
+    /// Returns whether the caller may make another attempt after this error.
+    fn allows_retry(&self) -> bool {
+        false
+    }
+}
+
+impl WorkerError for Failure {}
+
+impl WorkerError for AttemptError {
+    fn allows_retry(&self) -> bool {
+        matches!(self, Self::Retry(_))
+    }
+}
+
+/// Stores `error` in `slot` if the slot is empty, or if only the stored error allows a retry.
+fn store_error<E: WorkerError>(slot: &Mutex<Option<E>>, error: E) {
+    let mut slot = slot.lock().unwrap_or_else(PoisonError::into_inner);
+    let is_less_severe = |stored: &E| stored.allows_retry() && !error.allows_retry();
+    if slot.as_ref().is_none_or(is_less_severe) {
+        *slot = Some(error);
+    }
+}
+
 /// Calls `work` for each of `items` on up to `worker_count` threads, and returns the results in the order of the items.
 /// The items are begun in that order. Each thread has its own clone of `work`.
 ///
-/// Returns the first error that occurs. No further item is begun then, and the pacers of the other workers fail as
-/// after a signal. All workers have ended when this function returns.
-pub(super) fn map_on_workers<I: Sync, T: Send, E: Send>(
+/// After an error, no further item is begun, and the pacers of the other workers fail as after a signal. Returns the
+/// first error that allows no retry, or else the first error. The errors of workers that were stopped by their pacers
+/// are ignored. All workers have ended when this function returns.
+pub(super) fn map_on_workers<I: Sync, T: Send, E: WorkerError>(
     items: &[I],
     worker_count: usize,
     pacer: &mut Pacer<'_>,
@@ -71,14 +116,12 @@ pub(super) fn map_on_workers<I: Sync, T: Send, E: Send>(
                     && let index = next_index.fetch_add(1, Ordering::Relaxed)
                     && let Some(item) = items.get(index)
                 {
-                    match work(item, &mut link.pacer_for(index)) {
+                    let mut pacer = link.pacer_for(index);
+                    match work(item, &mut pacer) {
                         Ok(result) => results.push((index, result)),
+                        Err(_) if pacer.has_reported_cancellation() => {}
                         Err(error) => {
-                            // Store the error before cancelling, because the cancellation causes further errors.
-                            let first = first_error.lock();
-                            first
-                                .unwrap_or_else(PoisonError::into_inner)
-                                .get_or_insert(error);
+                            store_error(first_error, error);
                             link.cancel();
                         }
                     }
@@ -130,7 +173,11 @@ fn show_progress(events: &Receiver<WorkerEvent>, item_count: usize, pacer: &mut 
 mod tests {
     use super::super::pacer::SHORT_PAUSE;
     use super::*;
+    use margay_engine::codes::Code;
     use std::sync::Barrier;
+
+    impl WorkerError for () {}
+    impl WorkerError for i32 {}
 
     fn pacer(rate: Option<u64>) -> Pacer<'static> {
         Pacer::without_output(rate)
@@ -141,6 +188,8 @@ mod tests {
         let counts = [0, 1, 4, 16, 128].map(|shards| transfers_for(shards, 64));
         assert_eq!(counts, [2, 2, 8, 32, WORKERS_MAX]);
         assert_eq!(transfers_for(128, 2), 8);
+        let limits = [Some(1 << 20), Some(256 << 20), None];
+        assert_eq!(limits.map(workers_fitting), [1, 8, WORKERS_MAX]);
         let count_at = |rate| transfer_worker_count(128, &pacer(Some(rate)));
         assert_eq!([64 << 10, 4 << 20, 12 << 20].map(count_at), [1, 1, 3]);
     }
@@ -170,5 +219,27 @@ mod tests {
         });
         assert_eq!((results, begun_count.into_inner()), (Err(1), 3));
         assert!(pacer.add_progress(0).is_ok(), "another attempt may follow");
+    }
+
+    #[test]
+    fn a_fatal_error_replaces_an_earlier_retry_unless_the_cancellation_has_caused_it() {
+        let (barrier, fatal) = (Barrier::new(2), Failure::new(Code::BackupNotWritten));
+        for is_independent in [false, true] {
+            let result = map_on_workers(&[0, 1], 2, &mut pacer(None), |item, pacer| {
+                barrier.wait();
+                if *item == 0 {
+                    return Err::<(), _>(AttemptError::Retry(String::new()));
+                }
+                if is_independent {
+                    // Stands for a long write, during which the other worker fails.
+                    thread::sleep(10 * SHORT_PAUSE);
+                    return Err(fatal.clone().into());
+                }
+                loop {
+                    pacer.wait(SHORT_PAUSE)?;
+                }
+            });
+            assert_eq!(result.is_err_and(|it| it.allows_retry()), !is_independent);
+        }
     }
 }

@@ -9,8 +9,8 @@ use crate::shelf::{LARGE_BYTES, Shelves, view};
 use crate::world::World;
 use margay_engine::codes::Code;
 use margay_engine::limits::{
-    BACKUP_CHUNKS_IN_FLIGHT_MAX, BACKUP_PIN_TIMEOUT_NS, BACKUP_PINS_MAX,
-    STATE_CONFIRMATION_TIMEOUT_NS, TICK_NS,
+    BACKUP_CHUNKS_IN_FLIGHT_MAX, BACKUP_PIN_TIMEOUT_NS, BACKUP_PINS_MAX, MemoryUse,
+    STATE_CONFIRMATION_TIMEOUT_NS, STREAM_NO_SPACE_TIMEOUT_NS, TICK_NS,
 };
 use margay_engine::storage::record;
 use margay_machine::{CommandView, Outline, Stream, era_of};
@@ -321,6 +321,31 @@ fn a_few_chunks_of_a_pin_are_read_at_once() {
     }
 }
 
+/// A chunk that waited for the allowance would be sent anyway after a while, so a batch would exceed a low cap.
+#[test]
+fn a_batch_of_chunks_is_refused_as_far_as_it_exceeds_the_allowance() {
+    let mut world = formed(1, 1);
+    let mut client = Client::connect(&mut world, 0, 1);
+    world.steps(10);
+    let session = client.open(&mut world);
+    // Outputs that are not acknowledged make the state larger than a chunk.
+    for sequence in 1..=10 {
+        let request = client.count(&mut world, session, (sequence, 1), 60_000);
+        client.wait(&mut world, request);
+    }
+    pin(&mut world, 0, (GROUP, 1));
+    world.nodes[0].disk.set_background_cap(256 << 10);
+    world.steps(200);
+    let mut operator = Client::operate(&mut world, 0, 2);
+    let step = BackupStep::new(GROUP, 1, BackupAction::Chunk(0));
+    let requests =
+        [(); BACKUP_CHUNKS_IN_FLIGHT_MAX].map(|()| operator.send_admin(&mut world, &step));
+    let [first, .., last] =
+        requests.map(|it| world.until("an answer", |world| operator.answer(world, it)));
+    assert!(matches!(first, Told::Done(_)));
+    assert!(matches!(last, Told::Refused(Refusal::NotReady { .. })));
+}
+
 #[test]
 fn pins_are_limited_and_end_by_themselves() {
     let mut world = formed(1, 1);
@@ -526,6 +551,35 @@ fn a_restored_member_is_elected_and_passes_its_state_on_without_waiting_for_time
         replication_ns < STATE_CONFIRMATION_TIMEOUT_NS,
         "{replication_ns}"
     );
+}
+
+/// The operator sends nothing after a refusal, like a worker that waits for its turn to retry.
+#[test]
+fn an_upload_is_dropped_only_if_the_shortage_lasts() {
+    let (_, saved) = saved_shelves();
+    let actions = saved.actions();
+    for (used_mib, stage) in [(9, RestoreStage::WantsChunk(1)), (91, RestoreStage::Empty)] {
+        let world = &mut saved.new_cluster(1);
+        let use_memory = |world: &mut World, used_mib: u64| {
+            let usage = MemoryUse::new(used_mib << 20, 100 << 20);
+            world.nodes[0].disk.set_memory(Some(usage));
+        };
+        send(world, 0, &actions[..2]);
+        use_memory(world, 91);
+        world.steps(20);
+        let refused = try_ask(
+            world,
+            0,
+            &RestoreStep::new(GROUP, STATE, actions[2].clone()),
+        );
+        assert!(
+            matches!(refused, Some(Err(Refusal::NoSpace { .. }))),
+            "{refused:?}"
+        );
+        use_memory(world, used_mib);
+        world.steps(usize::try_from(STREAM_NO_SPACE_TIMEOUT_NS * 3 / 2 / TICK_NS).unwrap());
+        assert_eq!(step(world, 0, &RestoreAction::Look), Some(stage));
+    }
 }
 
 /// The power fails at each operation of the disk, and the same steps are repeated.

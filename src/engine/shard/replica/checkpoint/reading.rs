@@ -7,7 +7,9 @@
 //! If a kept entry is unreadable, the replica fetches it from another member, and asks the backup to retry. If a chunk
 //! is unreadable, the backup run fails, and the next run writes a new checkpoint.
 
-use crate::limits::{BACKUP_CHUNKS_IN_FLIGHT_MAX, BACKUP_REPAIR_TIMEOUT_NS, KEPT_IDS_MAX};
+use crate::limits::{
+    BACKUP_CHUNKS_IN_FLIGHT_MAX, BACKUP_REPAIR_TIMEOUT_NS, CHECKPOINT_CHUNK_BYTES, KEPT_IDS_MAX,
+};
 use crate::shard::parts::{Environment, Requester};
 use crate::shard::replica::checkpoint::pins::{NOT_READY, PIN_GONE, PinKey};
 use crate::shard::replica::cleaning::id_of;
@@ -21,7 +23,8 @@ use margay_wire::client::ResponseHead;
 use margay_wire::refusal::Refusal;
 
 /// The longest time that a piece waits for the allowance for background I/O. The backup gives up on a request after
-/// five seconds.
+/// its `--timeout`, which is five seconds by default. It keeps fewer requests in flight when answers become slow, so
+/// that few pieces reach this limit.
 const PIECE_DELAY_NS_MAX: u64 = 2_000_000_000;
 
 /// The state of the disk reads for one pin.
@@ -124,6 +127,20 @@ fn reads_max<S: Environment>(context: &ShardContext<S>, piece: BackupPiece) -> u
     }
 }
 
+/// Charges the estimated size of a chunk to the allowance for background I/O, and returns that size. Returns `None` if
+/// the allowance does not permit a piece now. `stream_bytes` is the size of the whole checkpoint.
+///
+/// If chunks were charged only after their reads, `reads_max` would admit a whole batch on one small positive balance.
+fn prepay_chunk(disk: &impl Disk, stream_bytes: u64) -> Option<usize> {
+    let bytes = usize::try_from(stream_bytes)
+        .map_or(CHECKPOINT_CHUNK_BYTES, |it| it.min(CHECKPOINT_CHUNK_BYTES));
+    let background = disk.background();
+    background.delay(IoClass::Operator).is_none().then(|| {
+        background.prepay(IoClass::Operator, bytes);
+        bytes
+    })
+}
+
 /// Spawns the disk read of `piece`. Its result reaches the shard as a `ColdResult::BackupRead`.
 fn begin_read<S: Environment>(
     context: &mut ShardContext<S>,
@@ -135,8 +152,13 @@ fn begin_read<S: Environment>(
     let pin = context.pins.get_mut(key).ok_or(NOT_READY)?;
     let pinned = pin.readable(log.durable()).ok_or(NOT_READY)?;
     let disk = log.disk().clone();
-    // The piece is paced after the read, when its size is known.
-    let deliver = async move |bytes: usize, read: BackupRead| {
+    // Unless the piece was prepaid, it is paced after the read, when its size is known.
+    let deliver = async move |prepaid_bytes: Option<usize>, bytes: usize, read: BackupRead| {
+        if let Some(prepaid_bytes) = prepaid_bytes {
+            disk.background()
+                .settle(IoClass::Operator, prepaid_bytes, bytes);
+            return inbox.push(ColdResult::BackupRead { key, to, read });
+        }
         let due_ns = disk.background().now_ns() + PIECE_DELAY_NS_MAX;
         let is_overdue = || disk.background().now_ns() >= due_ns;
         if disk
@@ -152,11 +174,12 @@ fn begin_read<S: Environment>(
             return Err(Refusal::BadRequest);
         }
         BackupPiece::Chunk(number) => {
+            let prepaid_bytes = prepay_chunk(log.disk(), pinned.checkpoint.pointer.stream_bytes);
             let load = log.load_pinned(&pinned.checkpoint, number);
             log.disk().spawn(Box::pin(async move {
                 let chunk = load.await;
                 let bytes = chunk.as_ref().map_or(0, Vec::len);
-                deliver(bytes, BackupRead::Chunk(number, chunk)).await;
+                deliver(prepaid_bytes, bytes, BackupRead::Chunk(number, chunk)).await;
             }));
         }
         BackupPiece::Entries(operation, index) => {
@@ -174,7 +197,7 @@ fn begin_read<S: Environment>(
             log.disk().spawn(Box::pin(async move {
                 let entries = load.await;
                 let bytes = entries.as_ref().map_or(0, |it| it.bytes.len());
-                deliver(bytes, BackupRead::Entries(entries)).await;
+                deliver(None, bytes, BackupRead::Entries(entries)).await;
             }));
         }
     }

@@ -19,6 +19,7 @@ use crate::shard::replica::checkpoint::fetching::EntryFetch;
 use crate::shard::replica::checkpoint::incoming_stream::{
     IncomingStream, ReceiveStage, StreamNumber, StreamSource,
 };
+use crate::shard::replica::checkpoint::restoring::has_space_for_restore;
 use crate::shard::replica::{ColdResult, Group, ShardContext};
 use crate::storage::payload::{CHUNK_HEADER_BYTES, ChunkHeader};
 use crate::storage::{SpaceLevel, memory_left_for_group, record};
@@ -301,6 +302,10 @@ impl Group {
             // Abandon the restore from a backup, because the group already has a leader. Another member must have been
             // restored, and may have advanced beyond the backup.
             return self.drop_incoming(context);
+        }
+        if incoming.source == StreamSource::Operator && has_space_for_restore(context) {
+            // The shortage has ended. The operator's next request would show that too, but it may come much later.
+            incoming.without_space_ns = None;
         }
         let at = incoming.at;
         let without_space_ns = incoming.without_space_ns;

@@ -38,6 +38,11 @@ fn require_allowance<S: Environment>(context: &ShardContext<S>) -> Result<(), Re
     delay.map_or(Ok(()), |_| Err(NOT_READY))
 }
 
+/// Returns whether the shard has the disk space and the memory to accept more data of a restore.
+pub(super) fn has_space_for_restore<S: Environment>(context: &ShardContext<S>) -> bool {
+    context.log.space_level() == SpaceLevel::Free && !context.memory.is_full()
+}
+
 /// Accounts for `bytes` of a restore that were appended to the log.
 fn charge_restored<S: Environment>(context: &mut ShardContext<S>, bytes: usize) {
     context.client_writes.on_background_appended(bytes);
@@ -312,7 +317,7 @@ impl Group {
     /// Also records when the shortage began. If it persists, `run_incoming` discards the received chunks, so that the
     /// other groups can write again.
     fn require_space<S: Environment>(&mut self, context: &ShardContext<S>) -> Result<(), Refusal> {
-        let has_space = context.log.space_level() == SpaceLevel::Free && !context.memory.is_full();
+        let has_space = has_space_for_restore(context);
         if let Some(incoming) = &mut self.checkpoints.incoming {
             incoming.without_space_ns =
                 (!has_space).then(|| incoming.without_space_ns.unwrap_or(context.now_ns));

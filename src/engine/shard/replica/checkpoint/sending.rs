@@ -192,9 +192,11 @@ impl Leader<'_> {
         let Some((at, since_ns)) = stream.map(|stream| (stream.at.index, stream.begun_ns)) else {
             return;
         };
-        // In a group that a restore has not opened yet, the other voters have no state with which they could confirm.
-        let is_overdue =
-            now_ns - since_ns > STATE_CONFIRMATION_TIMEOUT_NS || self.machine.host.is_closed();
+        // A restore gives the state to one member, so the other voters cannot confirm it until that member has sent it.
+        // The leader therefore does not wait for confirmations until the restore has opened the group. The placeholder
+        // for an unloaded machine also counts as closed, even if the group was opened long ago.
+        let is_restoring = self.machine.state.is_running() && self.machine.host.is_closed();
+        let is_overdue = is_restoring || now_ns - since_ns > STATE_CONFIRMATION_TIMEOUT_NS;
         if !self.confirm_checkpoint(context, to, at, is_overdue) {
             return;
         }

@@ -171,3 +171,35 @@ fn a_follower_tells_its_leader_that_it_has_the_entry_of_an_offered_state() {
         assert_eq!(answer.proven, index(agreed), "{at:?}");
     }
 }
+
+/// Returns a voter that has adopted the term of its group's first snapshot, and the position of that snapshot.
+fn awaiting_first_snapshot() -> (Stage, Position) {
+    let (mut stage, at) = (Stage::follower(voters(&[1, 2, 3]), &[]), position(4, 90));
+    stage.replica.begin_with_snapshot();
+    stage.replica.adopt_snapshot_term(at, &mut stage.effects);
+    stage.write_all();
+    (stage, at)
+}
+
+#[test]
+fn a_replica_campaigns_early_once_it_has_installed_the_first_snapshot() {
+    let (mut stage, at) = awaiting_first_snapshot();
+    stage.tick(3 * ELECTION_TICKS);
+    assert_eq!(stage.replica.role(), Role::Follower);
+    install(&mut stage, at);
+    stage.write_all();
+    stage.tick(ELECTION_TICKS - 1);
+    assert_ne!(stage.replica.role(), Role::Follower);
+}
+
+/// A short timeout would expire between two heartbeats of the leader.
+#[test]
+fn the_short_election_timeout_ends_with_the_term_of_the_first_snapshot() {
+    let (mut stage, at) = awaiting_first_snapshot();
+    install(&mut stage, at);
+    stage.step(2, heartbeat(5, 0));
+    stage.write_all();
+    stage.tick(ELECTION_TICKS - 1);
+    assert_eq!(stage.replica.role(), Role::Follower);
+    assert_eq!(stage.replica.leader(), Some(number(2)));
+}

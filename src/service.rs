@@ -466,6 +466,7 @@ fn facts(
             window: Window {
                 messages_max: limits::FOLLOWER_WINDOW_MESSAGES,
                 bytes_max: limits::FOLLOWER_WINDOW_BYTES as u64,
+                fast_bytes_max: limits::FOLLOWER_FAST_WINDOW_BYTES as u64,
             },
             ..Options::default()
         },

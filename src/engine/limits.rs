@@ -402,14 +402,15 @@ pub const PEER_APPEND_BACKLOG_BYTES_MAX: usize = 8 * MIB;
 pub const FOLLOWER_WINDOW_MESSAGES: usize = 256;
 /// Limit on the bytes of unacknowledged entries in flight to one follower of one group. Once it is reached, further
 /// entries wait for responses. The append that reaches the limit may exceed it.
-///
-/// The window holds several appends of the maximum size. With only one, the network would be idle while the follower
-/// writes an append, and the follower's disk would be idle while the next append travels.
 /// Test: `a_window_closes_on_bytes_too`.
-pub const FOLLOWER_WINDOW_BYTES: usize = 4 * APPEND_BYTES_MAX;
-const _: () = assert!(FOLLOWER_WINDOW_BYTES <= PEER_APPEND_BACKLOG_BYTES_MAX);
+pub const FOLLOWER_WINDOW_BYTES: usize = MIB;
+/// The size to which that window grows while a follower acknowledges entries quickly. With the smaller window, the
+/// network would be idle while the follower writes, and the follower's disk would be idle while the entries travel.
+/// Test: `the_window_grows_only_while_a_follower_acknowledges_quickly`.
+pub const FOLLOWER_FAST_WINDOW_BYTES: usize = 4 * MIB;
+const _: () = assert!(FOLLOWER_FAST_WINDOW_BYTES <= PEER_APPEND_BACKLOG_BYTES_MAX);
 /// Size of the send queue to a peer at which even small messages are dropped, as a network may drop them. It is larger
-/// than `PEER_APPEND_BACKLOG_BYTES_MAX`, so that appends never crowd out votes and heartbeats.
+/// than `PEER_APPEND_BACKLOG_BYTES_MAX`, so that appends never cause votes and heartbeats to be dropped.
 /// Test: `the_backlog_of_a_stuck_peer_is_bounded`.
 pub const PEER_BACKLOG_BYTES_MAX: u64 = 2 * PEER_APPEND_BACKLOG_BYTES_MAX as u64;
 
@@ -427,7 +428,8 @@ pub const LOADS_MAX: usize = 32;
 pub const LOADS_FOR_FOLLOWERS_MAX: usize = LOADS_MAX / 4 * 3;
 const _: () = assert!(LOADS_FOR_FOLLOWERS_MAX < LOADS_MAX);
 /// Maximum size of one disk read of entries from a segment, unless a single batch is larger. The rest needs another
-/// read. Reads must be short, because durable writes wait in the device's queue until a read is done.
+/// read. Reads must be short, because durable writes wait in the device's queue behind up to [`LOAD_READS_MAX`] reads
+/// of each load.
 /// Test: `neighbouring_batches_are_read_at_once`.
 pub const LOAD_SPAN_BYTES_MAX: usize = 128 * KIB;
 /// Largest gap between two batches that are still fetched with a single read. Skipping a smaller gap with a second read
@@ -466,7 +468,7 @@ pub const SCAN_READS_MAX: usize = 4;
 pub const CATCH_UP_PIECE_BYTES: usize = 64 * KIB;
 /// Maximum number of catch-up pieces in flight to one follower of one group. Further pieces wait for responses.
 /// Test: `a_catch_up_waits_when_enough_is_under_way`.
-pub const CATCH_UP_PIECES_MAX: usize = APPEND_BYTES_MAX / CATCH_UP_PIECE_BYTES;
+pub const CATCH_UP_PIECES_MAX: usize = FOLLOWER_WINDOW_BYTES / CATCH_UP_PIECE_BYTES;
 const _: () = assert!(
     CATCH_UP_PIECES_MAX > 1,
     "one is read while another is stored"

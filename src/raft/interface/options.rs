@@ -10,6 +10,9 @@ pub struct Window {
     /// The leader stops sending once the entries in unanswered requests total this many bytes. The last request may
     /// exceed the limit, so that even a very large entry is sent eventually.
     pub bytes_max: u64,
+    /// The value to which `bytes_max` can rise for a follower that acknowledges entries quickly. The limit is then the
+    /// number of bytes that the follower has lately acknowledged in the time allowed for one round trip.
+    pub fast_bytes_max: u64,
 }
 
 /// The settings of a replica. All replicas of a group should use the same settings, but safety does not depend on that.
@@ -68,7 +71,8 @@ impl Default for Options {
             sticky_ticks_max: Ticks::new(u32::MAX),
             window: Window {
                 messages_max: 256,
-                bytes_max: 4 << 20,
+                bytes_max: 1 << 20,
+                fast_bytes_max: 4 << 20,
             },
             append_bytes_max: 512 << 10,
             tail_entries_max: 65_536,

@@ -9,6 +9,7 @@
 //!
 //! The data of a role includes:
 //! * `progress` (leader): how much of the log each member has.
+//! * `recent_bytes` (leader): how fast a member acknowledges entries, which sets the size of its window.
 //! * `send_limit` (leader): how much may be sent to a member that has recently accepted no entries.
 //! * `waiting_reads` (leader and follower): linearizable reads that wait for their read index.
 //!
@@ -26,6 +27,7 @@ pub(crate) mod memory;
 pub(crate) mod progress;
 pub(crate) mod queue;
 pub(crate) mod quorum;
+pub(crate) mod recent_bytes;
 pub(crate) mod role;
 pub(crate) mod send_limit;
 pub(crate) mod waiting_reads;

@@ -28,6 +28,7 @@
 use crate::interface::message::Round;
 use crate::interface::options::Window;
 use crate::state::queue::Queue;
+use crate::state::recent_bytes::RecentBytes;
 use crate::state::send_limit::SendLimit;
 use margay_types::{Index, ReplicaNumber, Ticks};
 
@@ -130,6 +131,7 @@ pub(crate) struct Progress {
     /// rise as the leader's log grows.
     readmission_index: Option<Index>,
     send_limit: SendLimit,
+    acknowledged: RecentBytes,
 }
 
 /// The fields that append responses and heartbeat responses have in common. `MemberProgress` explains `sticky_ticks`
@@ -158,6 +160,7 @@ impl Progress {
             awaits_first_response: false,
             readmission_index: None,
             send_limit: SendLimit::UNLIMITED,
+            acknowledged: RecentBytes::default(),
         }
     }
 
@@ -249,7 +252,11 @@ impl Progress {
                 in_flight_bytes,
                 ..
             } => {
-                let bytes_max = window.bytes_max.min(self.send_limit.bytes_max());
+                let earned = self.acknowledged.in_one_period().min(window.fast_bytes_max);
+                let bytes_max = window
+                    .bytes_max
+                    .max(earned)
+                    .min(self.send_limit.bytes_max());
                 in_flight.len() < window.messages_max && *in_flight_bytes < bytes_max
             }
             ModeState::Stream => false,
@@ -354,6 +361,7 @@ impl Progress {
                 }
                 while let Some(oldest) = in_flight.pop_front_if(|it| it.last <= proven) {
                     *in_flight_bytes -= oldest.bytes;
+                    self.acknowledged.add(oldest.bytes);
                 }
                 let (in_flight, bytes) = (in_flight.len(), *in_flight_bytes);
                 assert!(
@@ -445,8 +453,9 @@ impl Progress {
     }
 
     /// Advances the member's timers by `passed` ticks. A probe that has been unanswered for `repeat_ticks` may be sent
-    /// again.
+    /// again. `repeat_ticks` is also the period over which acknowledged bytes are counted.
     pub(crate) fn count_ticks(&mut self, passed: u32, repeat_ticks: u32) {
+        self.acknowledged.count_ticks(passed, repeat_ticks);
         self.silent_ticks = self.silent_ticks.saturating_add(passed);
         match &mut self.state {
             ModeState::Probe { waited_ticks, .. } => {

@@ -3,6 +3,7 @@ use super::*;
 const WINDOW: Window = Window {
     messages_max: 2,
     bytes_max: 100,
+    fast_bytes_max: 100,
 };
 
 fn index(number: u64) -> Index {

@@ -80,6 +80,7 @@ impl Swarm {
                 window: Window {
                     messages_max: random.pick(&[1, 2, 16, 256]).unwrap_or(16),
                     bytes_max: if few_bytes { 100 } else { 1 << 20 },
+                    fast_bytes_max: if few_bytes { 400 } else { 4 << 20 },
                 },
                 append_bytes_max: random.pick(&[1, 80, 200, 4096]).unwrap_or(4096),
                 tail_entries_max: random.pick(&[1, 3, 16, 1024]).unwrap_or(1024),

@@ -53,6 +53,9 @@ impl Stage {
             ..Configuration::default()
         };
         let defaults = Options::default();
+        let window_bytes = arguments
+            .number("window_bytes")?
+            .unwrap_or(defaults.window.bytes_max);
         let options = Options {
             election_ticks_min: Ticks::new(ELECTION_TICKS_MIN),
             election_ticks_max: Ticks::new(ELECTION_TICKS_MAX),
@@ -61,7 +64,8 @@ impl Stage {
             heartbeat_ticks: Ticks::new(HEARTBEAT_TICKS),
             window: Window {
                 messages_max: arguments.number("window")?.unwrap_or(16),
-                bytes_max: defaults.window.bytes_max,
+                bytes_max: window_bytes,
+                fast_bytes_max: 4 * window_bytes,
             },
             append_bytes_max: arguments.number("append_bytes")?.unwrap_or(1024),
             tail_entries_max: arguments.number("tail")?.unwrap_or(1024),

@@ -9,6 +9,7 @@ use super::completion::Completion;
 use super::probes::{PROBE_AFTER_NS, PROBE_PAUSE_DIVISOR};
 use super::request_number::{RequestKind, RequestNumber};
 use crate::protocol::keys::ConnectionId;
+use crate::protocol::state::link::Link;
 use crate::protocol::state::session::Binding;
 use crate::protocol::state::timer::Timer;
 use margay_wire::client::{Attachment, KeepAlive, KeepAliveItem};
@@ -16,7 +17,9 @@ use margay_wire::client::{Attachment, KeepAlive, KeepAliveItem};
 /// How long a TLS connection to a shard may take to become ready, unless `Options::silence_ns` is longer. When many
 /// clients connect at once, their handshakes wait for each other at the node. Starting over would only add to its work.
 /// A node that has frozen is still left early, because the probes find the new leader.
-/// Test: `a_slow_handshake_with_a_shard_is_not_started_over`.
+///
+/// This time does not apply while an open session waits for the connection, because the session could expire meanwhile.
+/// Tests: `a_slow_handshake_with_a_shard_is_not_started_over`, `an_open_session_does_not_wait_for_a_slow_handshake`.
 const TLS_GREETING_NS: u64 = 10_000_000_000;
 
 impl Protocol {
@@ -99,10 +102,11 @@ impl Protocol {
     }
 
     /// Checks how long a connection has been silent. After `PROBE_AFTER_NS`, asks other nodes whether there is a new
-    /// leader. After `silence_ns`, or `TLS_GREETING_NS` where that applies, closes the connection. `scheduled_ns` is
-    /// the time for which the timer was set.
+    /// leader. After `silence_timeout_ns`, closes the connection. `scheduled_ns` is the time for which the timer was
+    /// set.
     fn on_silence_timer(&mut self, connection: ConnectionId, scheduled_ns: u64) {
         let (now_ns, silence_ns) = (self.now_ns, self.options.silence_ns);
+        let timeout_ns = self.silence_timeout_ns(connection);
         let Some(link) = self.link_mut(connection) else {
             return;
         };
@@ -111,10 +115,6 @@ impl Protocol {
             // have been read yet, so the silence is measured from now on.
             link.silent_since_ns = Some(now_ns);
         }
-        let timeout_ns = match link.is_greeting_shard_with_tls() {
-            true => silence_ns.max(TLS_GREETING_NS),
-            false => silence_ns,
-        };
         let Some(silent_since_ns) = link.silent_since_ns else {
             // Bytes have arrived since the timer was set, but other answers may still be outstanding.
             let is_awaited = self.awaits_answer(connection);
@@ -141,6 +141,22 @@ impl Protocol {
             silent_since_ns + next_offset_ns.min(timeout_ns),
             Timer::Silence(connection),
         ));
+    }
+
+    /// Returns the time of silence after which the client closes this connection.
+    fn silence_timeout_ns(&self, connection: ConnectionId) -> u64 {
+        let is_open = |key| {
+            self.sessions
+                .get(key)
+                .is_some_and(|it| it.identity.is_some())
+        };
+        let may_wait = |link: &Link| {
+            link.is_greeting_shard_with_tls() && !link.waiting.iter().copied().any(is_open)
+        };
+        match self.link(connection).is_some_and(may_wait) {
+            true => self.options.silence_ns.max(TLS_GREETING_NS),
+            false => self.options.silence_ns,
+        }
     }
 
     /// Returns whether a map request, a query or a bind request (to open or attach a session at a leader) waits for an

@@ -271,27 +271,40 @@ fn a_node_that_was_replaced_is_left() {
     assert_eq!(world.protocol.next_hangup(), Some(old));
 }
 
+/// Lets the dial of `address` succeed with TLS, and never answers. Returns the time until the client hangs up.
+fn ms_until_handshake_is_given_up(world: &mut World, address: &str) -> u64 {
+    use margay_tls::issue::{Authority, valid_for};
+    use std::io::Write;
+    let (_, issued) =
+        Authority::create("any", valid_for(core::time::Duration::from_hours(1))).expect("it works");
+    let mut file = tempfile::NamedTempFile::new().expect("it works");
+    write!(file, "{}{}", issued.certificate_pem, issued.key_pem).expect("it works");
+    let tls = crate::tls::Tls::new(file.path(), file.path(), file.path()).expect("it works");
+    world.protocol.use_tls(&tls);
+    let slow = world.at(address);
+    world.protocol.on_connected(slow, world.now_ns);
+    let mut is_hung_up = || {
+        world.pass(100);
+        core::iter::from_fn(|| world.protocol.next_hangup()).any(|it| it == slow)
+    };
+    100 * (1..200).find(|_| is_hung_up()).expect("it is given up")
+}
+
 /// A node that a crowd of clients has reached at once takes long to answer each handshake.
 #[test]
 fn a_slow_handshake_with_a_shard_is_not_started_over() {
-    use margay_tls::issue::{Authority, valid_for};
-    let (_, issued) =
-        Authority::create("any", valid_for(core::time::Duration::from_hours(1))).unwrap();
-    let file = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(&file, issued.certificate_pem + &issued.key_pem).unwrap();
-    let tls = crate::tls::Tls::new(file.path(), file.path(), file.path()).unwrap();
-
     let mut world = World::new();
     world.protocol.open_session(GROUP);
     world.accept("e1:1");
     world.give_map("e1:1", Some(1));
-    world.protocol.use_tls(&tls);
-    let slow = world.at("n1:1");
-    world.protocol.on_connected(slow, world.now_ns);
-    let mut is_hung_up_after = |tenths: usize| {
-        (0..tenths).for_each(|_| world.pass(100));
-        core::iter::from_fn(|| world.protocol.next_hangup()).any(|it| it == slow)
-    };
-    assert!(!is_hung_up_after(99));
-    assert!(is_hung_up_after(2));
+    assert_eq!(ms_until_handshake_is_given_up(&mut world, "n1:1"), 10_000);
+}
+
+/// The session expires after five seconds, so there must be time for another attempt.
+#[test]
+fn an_open_session_does_not_wait_for_a_slow_handshake() {
+    let (mut world, _) = World::with_session();
+    world.cut("n1:1");
+    let next = world.dials.last().expect("a dial").clone();
+    assert_eq!(ms_until_handshake_is_given_up(&mut world, &next), 2_000);
 }

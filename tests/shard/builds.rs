@@ -205,9 +205,13 @@ fn a_large_state_without_its_machine_or_without_memory_gets_that_reason() {
     until_equal(&mut world);
 }
 
-/// Lets two groups of a single node append commands of 20 KiB in turn. Each call continues the same sessions.
-fn write_in_turn(world: &mut World, sequences: RangeInclusive<u64>) {
-    let mut writers = [GROUP, SMALL].map(|group| {
+/// Lets groups of a single node append commands of 20 KiB in turn. Each call continues the same sessions.
+fn write_in_turn<const N: usize>(
+    world: &mut World,
+    groups: [GroupId; N],
+    sequences: RangeInclusive<u64>,
+) {
+    let mut writers = groups.map(|group| {
         let mut client =
             Client::connect(world, 0, 10 * sequences.start() + u64::from(group.number()));
         client.group = group;
@@ -236,7 +240,7 @@ fn large_groups_replay_together_only_if_they_can_share_a_long_read() {
             assert!(matches!(client.wait(&mut world, request), Told::Done(_)));
         }
     }
-    write_in_turn(&mut world, 1..=200);
+    write_in_turn(&mut world, [GROUP, SMALL], 1..=200);
     // For each group that is being built, returns the number of entries after its checkpoint.
     let tails = |world: &mut World| -> Vec<u64> {
         let replicas = world.shard(0).replicas();
@@ -245,9 +249,15 @@ fn large_groups_replay_together_only_if_they_can_share_a_long_read() {
             .map(|it| it.replica.last_index().since(it.host.applied_index()))
             .collect()
     };
-    let (mut long_count, mut short_count) = (0, 0);
-    for round in 20..45 {
-        write_in_turn(&mut world, 10 * round + 1..=10 * round + 10);
+    let (mut long_count, mut short_count, mut lone_count) = (0, 0, 0);
+    for round in 20..95 {
+        // In the later rounds, one group is idle. Either of the two may be the first to be built.
+        let sequences = |round: u64| 10 * round + 1..=10 * round + 10;
+        match round {
+            ..45 => write_in_turn(&mut world, [GROUP, SMALL], sequences(round)),
+            45..70 => write_in_turn(&mut world, [GROUP], sequences(round)),
+            70.. => write_in_turn(&mut world, [SMALL], sequences(round - 25)),
+        }
         world.crash(0);
         world.start(0);
         // With one turn in each step, builds that end separately are seen in different steps.
@@ -258,12 +268,15 @@ fn large_groups_replay_together_only_if_they_can_share_a_long_read() {
             Some(tails(world).len()).filter(|it| *it < 2)
         });
         world.nodes[0].is_slow = false;
-        if before.iter().all(|it| *it > 40) {
+        if round < 45 && before.iter().all(|it| *it > 40) {
             assert_eq!(left, 0, "{before:?}");
             long_count += 1;
         } else if before.iter().all(|it| *it < 20) {
             assert_eq!(left, 1, "{before:?}");
             short_count += 1;
+        } else if before.iter().any(|it| *it < 10) && before.iter().any(|it| *it > 60) {
+            assert_eq!(left, 1, "{before:?}");
+            lone_count += 1;
         }
         world.until("both have replayed", |world| {
             (world.shard(0).sample().starting_replicas == 0).then_some(())
@@ -271,7 +284,7 @@ fn large_groups_replay_together_only_if_they_can_share_a_long_read() {
         world.steps(20);
     }
     assert!(
-        long_count > 0 && short_count > 0,
-        "{long_count} {short_count}"
+        long_count > 0 && short_count > 0 && lone_count > 0,
+        "{long_count} {short_count} {lone_count}"
     );
 }

@@ -8,8 +8,7 @@ use margay_engine::storage::manifest::{ManifestFiles, ManifestKind};
 use margay_engine::storage::record::{RECORD_ALIGNMENT, RecordView, records};
 use margay_engine::storage::recovery::analysis::chain::SegmentCondition;
 use margay_engine::storage::recovery::analysis::findings::analyze;
-use margay_engine::storage::recovery::reading::scan::Extent;
-use margay_engine::storage::recovery::reading::window::ReadWindow;
+use margay_engine::storage::recovery::reading::window::{Extent, ReadWindow};
 use margay_engine::storage::recovery::{
     Damage, GroupStatus, Peers, RecoveredLog, RecoveryOptions, recover,
 };

@@ -244,7 +244,7 @@ impl Node {
             secret: boot_id.number(),
         };
         self.disk.spawn(Box::pin(async move {
-            let recovered = boot_node(&disk, process, log_options).await;
+            let recovered = Box::pin(boot_node(&disk, process, log_options)).await;
             *result.borrow_mut() = Some(recovered);
         }));
         self.phase = Phase::Booting(boot_result);

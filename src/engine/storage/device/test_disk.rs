@@ -58,6 +58,8 @@ pub(crate) struct TestDisk {
     pub(crate) read_count: Rc<Cell<usize>>,
     /// The total size of those reads.
     pub(crate) read_bytes: Rc<Cell<usize>>,
+    /// If set, the next read succeeds but returns zeros.
+    pub(crate) garbles_next_read: Rc<Cell<bool>>,
     /// If set, a read of any file fails with `EIO` if its range includes this offset.
     pub(crate) unreadable_offset: Rc<Cell<Option<u64>>>,
 }
@@ -215,6 +217,9 @@ impl Disk for TestDisk {
             return (Err(io::Error::from_raw_os_error(5)), buffer);
         }
         buffer.bytes_mut()[..length].copy_from_slice(&file[start..start + length]);
+        if self.garbles_next_read.take() {
+            buffer.bytes_mut()[..length].fill(0);
+        }
         (Ok(length), buffer)
     }
 

@@ -82,8 +82,8 @@ impl<F: Clone> CoalescedRead<F> {
     /// Appends the requested entries among the items to `loaded`. Returns whether the caller should continue with the
     /// next read.
     ///
-    /// If `fetched` lacks an item because a read has failed, that item is read separately. An unreadable sector between
-    /// the items then causes no error.
+    /// An item is read again separately if its shared read has failed, or has returned a bad record. So an unreadable
+    /// sector between the items causes no error, and one faulty read does not stop all groups that shared it.
     async fn append_entries<D: Disk<File = F>>(
         &self,
         disk: &D,
@@ -93,14 +93,17 @@ impl<F: Clone> CoalescedRead<F> {
     ) -> Result<bool, StorageError> {
         for item in &self.items {
             let span = self.span.part(item.offset, item.length);
-            let parts = match fetched.parts(item.offset..item.offset + item.length) {
-                Some(parts) => parts,
-                None => {
+            let picker = RecordPicker::for_request(request, &span);
+            let shared = fetched.parts(item.offset..item.offset + item.length);
+            let wants_more = match shared.map(|parts| picker.append_wanted(item, &parts, loaded)) {
+                Some(Ok(wants_more)) => wants_more,
+                Some(Err(_)) | None => {
                     let (block, skipped) = span.read(disk).await?;
-                    vec![block.slice(skipped..skipped + item.length as usize)]
+                    let whole = block.slice(skipped..skipped + item.length as usize);
+                    picker.append_wanted(item, &[whole], loaded)?
                 }
             };
-            if !RecordPicker::for_request(request, &span).append_wanted(item, &parts, loaded)? {
+            if !wants_more {
                 return Ok(false);
             }
         }
@@ -252,8 +255,10 @@ impl<D: Disk> Log<D> {
     }
 
     /// Estimates how many bytes must be read from disk to load the group's entries from `first` on, including the
-    /// records between them. Returns 0 if those reads would skip more of the log than they fetch, because other groups
-    /// could then gain little by sharing them.
+    /// records between them. The estimate extrapolates from the first items, and ignores gaps that span segments.
+    ///
+    /// Returns 0 if the reads for those items would skip more than they fetch, because other groups could then gain
+    /// little by sharing them.
     pub(crate) fn shareable_read_bytes(&self, group: GroupId, first: Index) -> u64 {
         let items = self.groups.expect(group).tail.from(first);
         let (mut read_bytes, mut skipped_bytes, mut previous) = (0, 0, None::<IndexItem>);
@@ -271,7 +276,9 @@ impl<D: Disk> Log<D> {
             return 0;
         };
         let count_to = |last: Index| last.since(first) + 1;
-        read_bytes.saturating_mul(count_to(self.last(group).index)) / count_to(sampled.last)
+        let estimate =
+            read_bytes.saturating_mul(count_to(self.last(group).index)) / count_to(sampled.last);
+        estimate.min(self.used_bytes())
     }
 
     /// Reads a chunk of the group's newest checkpoint.

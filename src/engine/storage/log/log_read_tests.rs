@@ -3,8 +3,7 @@
 use super::checkpoints::checkpoint;
 use super::*;
 use crate::limits::{LOAD_CACHE_BYTES_MAX, LOAD_CACHE_IDLE_NS, SCAN_READ_BYTES, SCAN_READS_MAX};
-use crate::storage::recovery::reading::scan::Extent;
-use crate::storage::recovery::reading::window::ReadWindow;
+use crate::storage::recovery::reading::window::{Extent, ReadWindow};
 
 /// Returns a log of `count` batches of 16 KiB. In each, `GROUP` has a large entry, and `OTHER` has a small one.
 fn interleaved(disk: &TestDisk, count: u64) -> Log<TestDisk> {
@@ -42,6 +41,17 @@ fn groups_that_replay_together_read_the_log_once() {
     }
     assert!(read_bytes > 2 * LOAD_CACHE_BYTES_MAX);
     assert!(read_bytes as u64 <= log.written_bytes, "{read_bytes}");
+}
+
+#[test]
+fn a_shared_read_that_returns_wrong_bytes_once_fails_no_group() {
+    let log = interleaved(&TestDisk::new(), 5);
+    log.disk().garbles_next_read.set(true);
+    for group in [GROUP, OTHER] {
+        let mut last = Index::ZERO;
+        load_next(&log, group, &mut last);
+        assert_eq!(last, Index::new(5));
+    }
 }
 
 #[test]

@@ -8,7 +8,8 @@
 //! cache lacks, and waits for the others. Groups that replay together tend to stay together, because the group that is
 //! ahead waits for the disk while the others do not.
 //!
-//! Only durable batches are read, and those never change. So a cached read cannot become stale.
+//! A cached read cannot become stale. Only durable batches are read, and those change only when their file is reused.
+//! Each use of a file has its own key in the cache.
 
 use crate::limits::{LOAD_CACHE_BYTES_MAX, LOAD_CACHE_IDLE_NS, LOAD_READS_MAX};
 use crate::storage::device::block::Slice;

@@ -12,9 +12,9 @@
 //! * The checkpoint cannot be restored, so the machine stops with an error.
 //!
 //! Each machine then replays the entries after its checkpoint. If the entries of eight groups are interleaved, and each
-//! group replayed as soon as it was decoded, the same part of the log would be read eight times. So a group with a long
-//! replay *defers* the end of its build until the other checkpoints are decoded. The groups then replay together, and
-//! share their reads.
+//! group replayed as soon as it was decoded, the same part of the log would be read eight times. So if several groups
+//! have long replays, they *defer* the end of their builds until the other checkpoints are decoded. They then replay
+//! together, and share their reads.
 //!
 //! A build is abandoned if the replica is removed, or installs its leader's state first.
 //!
@@ -32,7 +32,8 @@ use margay_wire::peer::KeptSays;
 use std::collections::BTreeMap;
 
 /// A build is deferred only if the checkpoints that remain to be decoded are at most this many times as large as the
-/// part of the log that its replay reads. So the delay is bounded by a multiple of the time of the group's own replay.
+/// part of the log that its replay reads. One of the remaining groups must have an equally long replay, or there would
+/// be nothing to share.
 /// Test: `large_groups_replay_together_only_if_they_can_share_a_long_read`.
 const DEFERRAL_FACTOR_MAX: u64 = 2;
 
@@ -128,7 +129,7 @@ impl MachineBuilds {
             Ok(state)
                 if groups
                     .get(&id)
-                    .is_some_and(|it| self.should_defer(it, context)) =>
+                    .is_some_and(|it| self.should_defer(it, groups, context)) =>
             {
                 self.deferred.insert(id, state);
             }
@@ -145,15 +146,26 @@ impl MachineBuilds {
     }
 
     /// Returns whether `group`, whose checkpoint has just been decoded, should wait for the remaining checkpoints.
-    fn should_defer<S: Environment>(&self, group: &Group, context: &ShardContext<S>) -> bool {
+    fn should_defer<S: Environment>(
+        &self,
+        group: &Group,
+        groups: &Groups,
+        context: &ShardContext<S>,
+    ) -> bool {
         let is_remaining = |id: &GroupId| *id != group.id() && !self.deferred.contains_key(id);
-        let remaining = self.waiting.keys().filter(|(_, id)| is_remaining(id));
-        let remaining_bytes: u64 = remaining.map(|(bytes, _)| bytes).sum();
-        group.is_being_built() && remaining_bytes > 0 && {
-            let first = group.machine.host.applied_index().next();
-            let replay_bytes = context.log.shareable_read_bytes(group.id(), first);
-            remaining_bytes <= replay_bytes.saturating_mul(DEFERRAL_FACTOR_MAX)
-        }
+        let remaining = || self.waiting.keys().filter(|(_, id)| is_remaining(id));
+        let remaining_bytes: u64 = remaining().map(|(bytes, _)| bytes).sum();
+        let has_long_replay = |group: &Group| {
+            group.is_being_built() && {
+                let first = group.machine.host.applied_index().next();
+                let replay_bytes = context.log.shareable_read_bytes(group.id(), first);
+                remaining_bytes <= replay_bytes.saturating_mul(DEFERRAL_FACTOR_MAX)
+            }
+        };
+        has_long_replay(group)
+            && remaining()
+                .filter_map(|(_, id)| groups.get(id))
+                .any(|it| has_long_replay(it))
     }
 }
 

@@ -41,7 +41,8 @@ use crate::storage::format::log_manifest::{FullSegment, SegmentEntry};
 use crate::storage::format::names::{HeaderHash, SegmentName};
 use crate::storage::format::segment::SegmentHeader;
 use crate::storage::format::witness::WitnessItem;
-use crate::storage::recovery::reading::scan::{Extent, FoundBatch};
+use crate::storage::recovery::reading::scan::FoundBatch;
+use crate::storage::recovery::reading::window::Extent;
 use margay_types::mutant::{self, Mutant};
 use std::collections::BTreeMap;
 

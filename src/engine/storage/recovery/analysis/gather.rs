@@ -23,10 +23,9 @@ use crate::storage::recovery::analysis::chain::{Chain, Link, ScannedSegment, Seg
 use crate::storage::recovery::analysis::merge::FactMerger;
 use crate::storage::recovery::reading::fact::FoundAddress;
 use crate::storage::recovery::reading::runs::FoundRecords;
-use crate::storage::recovery::reading::scan::Extent;
 use crate::storage::recovery::reading::scan::{FoundBatch, read_witnessed, scan};
 use crate::storage::recovery::reading::summary::BatchSummary;
-use crate::storage::recovery::reading::window::ReadWindow;
+use crate::storage::recovery::reading::window::{Extent, ReadWindow};
 use std::collections::BTreeSet;
 use std::path::Path;
 

@@ -23,9 +23,8 @@ use crate::storage::recovery::analysis::chain::{Chain, Link, ScannedSegment};
 use crate::storage::recovery::analysis::gather;
 use crate::storage::recovery::analysis::gather::Detail;
 use crate::storage::recovery::reading::runs::FoundRecords;
-use crate::storage::recovery::reading::scan::Extent;
 use crate::storage::recovery::reading::scan::{FoundBatch, batch_at, read_witnessed};
-use crate::storage::recovery::reading::window::ReadWindow;
+use crate::storage::recovery::reading::window::{Extent, ReadWindow};
 use std::path::Path;
 
 /// How recovery treats a batch.

@@ -12,8 +12,7 @@ use crate::storage::format::payload::ChunkHeader;
 use crate::storage::format::record::RecordView;
 use crate::storage::recovery::analysis::merge::FoundCheckpoint;
 use crate::storage::recovery::reading::fact::FoundAddress;
-use crate::storage::recovery::reading::scan::Extent;
-use crate::storage::recovery::reading::window::ReadWindow;
+use crate::storage::recovery::reading::window::{Extent, ReadWindow};
 use std::collections::VecDeque;
 use xxhash_rust::xxh3::Xxh3;
 

@@ -19,18 +19,7 @@ use crate::storage::format::names::{HeaderHash, SegmentName};
 use crate::storage::format::witness::{Witness, WitnessItem};
 use crate::storage::recovery::reading::runs::{FoundRecords, read_prefix, read_runs};
 use crate::storage::recovery::reading::summary::BatchSummary;
-use crate::storage::recovery::reading::window::ReadWindow;
-
-/// A range of bytes in a segment (a file of the log), usually those of one batch.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Extent {
-    /// The segment that contains the range.
-    pub segment: SegmentName,
-    /// The offset of the range in the segment.
-    pub offset: u32,
-    /// The length of the range in bytes. For a batch, this includes its padding.
-    pub length: u32,
-}
+use crate::storage::recovery::reading::window::{Extent, ReadWindow};
 
 /// A batch with an intact header.
 #[derive(Clone, Debug, PartialEq, Eq)]

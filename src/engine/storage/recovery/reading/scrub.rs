@@ -9,8 +9,8 @@ use crate::storage::device::disk::Disk;
 use crate::storage::format::log_manifest::LogManifest;
 use crate::storage::format::segment::SegmentHeader;
 use crate::storage::log::damaged_segments::ScrubTarget;
-use crate::storage::recovery::reading::scan::{Extent, read_batch};
-use crate::storage::recovery::reading::window::ReadWindow;
+use crate::storage::recovery::reading::scan::read_batch;
+use crate::storage::recovery::reading::window::{Extent, ReadWindow};
 
 /// The minimum number of bytes that a scrub verifies between two waits for the allowance for background I/O.
 const BYTES_BETWEEN_PAUSES: u32 = 256 << 10;

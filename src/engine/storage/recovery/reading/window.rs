@@ -15,11 +15,22 @@ use crate::storage::device::disk::{Disk, OpenMode};
 use crate::storage::device::read_queue::{ReadQueue, contiguous};
 use crate::storage::error::StorageError;
 use crate::storage::format::log_manifest::LogManifest;
+use crate::storage::format::names::SegmentName;
 use crate::storage::format::segment::segment_path;
 use crate::storage::recovery::reading::read::{TolerantRead, is_process_error, read_tolerantly};
-use crate::storage::recovery::reading::scan::Extent;
 use std::collections::VecDeque;
 use std::path::Path;
+
+/// A range of bytes in a segment (a file of the log), usually those of one batch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Extent {
+    /// The segment that contains the range.
+    pub segment: SegmentName,
+    /// The offset of the range in the segment.
+    pub offset: u32,
+    /// The length of the range in bytes. For a batch, this includes its padding.
+    pub length: u32,
+}
 
 /// A buffered reader for the segment files of a log. It is efficient for ranges that are requested in log order.
 pub struct ReadWindow<'a, D: Disk> {

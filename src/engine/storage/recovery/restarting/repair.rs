@@ -54,7 +54,7 @@ impl LogDamage {
     }
 
     /// Reads entries of this damaged replica for another member, which lacks the entries in `hole`. The read covers
-    /// `hole`, but stops early at an entry that is missing here too, or when it reaches `bytes_max`.
+    /// `hole`, but stops early at an entry that is missing here too, and at the limits of [`Log::load`].
     ///
     /// Returns `None` if this replica's log is not known to contain `hole.last`. The future returns the same errors as
     /// [`Log::load`].

@@ -32,7 +32,8 @@ pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long an accepted connection may take until its hello is accepted, once it has begun a TLS handshake. This
 /// replaces [`HANDSHAKE_TIMEOUT`], because the handshakes of a crowd of clients wait for each other. If they timed out
-/// and started over, the crowd would only grow. A client waits equally long.
+/// and started over, the crowd would only grow. A client waits equally long for a shard, unless that
+/// would endanger a session.
 /// Test: `a_slow_handshake_outlasts_the_timeout_of_a_hello`.
 pub const TLS_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 

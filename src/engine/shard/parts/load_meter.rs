@@ -16,12 +16,25 @@ use std::cmp::Reverse;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BusyTime {
     /// The length of the period.
-    pub period_ns: u64,
+    period_ns: u64,
     /// The part of the period in which the thread had work.
-    pub busy_ns: u64,
+    busy_ns: u64,
 }
 
 impl BusyTime {
+    /// Describes a period of `period_ns`, in which the thread had work for `busy_ns`.
+    ///
+    /// # Panics
+    /// Panics if the period is empty, or shorter than `busy_ns`.
+    #[must_use]
+    pub fn new(period_ns: u64, busy_ns: u64) -> Self {
+        assert!(
+            busy_ns <= period_ns && period_ns > 0,
+            "busy for {busy_ns} of {period_ns} ns"
+        );
+        Self { period_ns, busy_ns }
+    }
+
     /// Converts a count of events in this period to a rate per second.
     pub(crate) fn rate(self, count: u64) -> u64 {
         count.saturating_mul(1_000_000_000) / self.period_ns
@@ -64,10 +77,6 @@ impl LoadMeter {
         time: BusyTime,
         take_load: impl FnMut(GroupId) -> Option<GroupLoad>,
     ) {
-        assert!(
-            time.busy_ns <= time.period_ns && time.period_ns > 0,
-            "{time:?}"
-        );
         let mut groups: Vec<GroupLoad> = self.active.drain(..).filter_map(take_load).collect();
         groups.sort_unstable_by_key(|it| (Reverse(it.operations_per_second), it.group));
         groups.truncate(BUSIEST_GROUPS_MAX);
@@ -98,10 +107,7 @@ mod tests {
     #[test]
     fn only_the_busiest_groups_of_the_last_period_are_named() {
         let (mut meter, mut counts) = (LoadMeter::default(), <[OperationCount; 9]>::default());
-        let time = BusyTime {
-            period_ns: 2_000_000_000,
-            busy_ns: 1_500_000_000,
-        };
+        let time = BusyTime::new(2_000_000_000, 1_500_000_000);
         let mut run_period = |operations: &[(u32, u64)]| {
             for (group, operations) in operations {
                 meter.count(

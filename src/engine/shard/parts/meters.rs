@@ -134,7 +134,7 @@ impl Counts {
 #[derive(Debug, Default)]
 pub(crate) struct Meters {
     stages: StageSampler,
-    pub(crate) load: LoadMeter,
+    load: LoadMeter,
     counts: Counts,
     /// The time lost to slow log writes since the last call of `take_delays_ns`, as
     /// `(caused by the disk budget, caused by the device)`. Only holds and writes of at least `WRITE_DELAYED_NS` count.
@@ -173,6 +173,15 @@ impl Meters {
 
     pub(crate) fn on_refused(&mut self, code: Code) {
         *self.counts.refusals.entry(code).or_default() += 1;
+    }
+
+    pub(crate) fn load(&self) -> &LoadMeter {
+        &self.load
+    }
+
+    #[inline]
+    pub(crate) fn load_mut(&mut self) -> &mut LoadMeter {
+        &mut self.load
     }
 
     pub(crate) fn stages(&mut self) -> &mut StageSampler {

@@ -61,7 +61,7 @@ impl BusyMeter {
             .saturating_sub(ended.blocked_ns)
             .max(cpu_ns - ended.cpu_at_begin_ns);
         let busy_ns = awake_ns.saturating_sub(ended.polled_ns).min(period_ns);
-        Some(BusyTime { period_ns, busy_ns })
+        Some(BusyTime::new(period_ns, busy_ns))
     }
 }
 
@@ -71,24 +71,32 @@ mod tests {
 
     const MS: u64 = 1_000_000;
 
-    fn busy_ms(cpu_ms: u64, blocked_ms: u64, polled_ms: u64) -> u64 {
+    fn measure(cpu_ms: u64, blocked_ms: u64, polled_ms: u64) -> Option<BusyTime> {
         let mut meter = BusyMeter::new(5 * MS, 7 * MS);
         meter.on_blocked(blocked_ms * MS);
         meter.on_polled(polled_ms * MS);
         assert_eq!(meter.end_period_if_due(1_004 * MS, || unreachable!()), None);
-        let time = meter.end_period_if_due(1_005 * MS, || (7 + cpu_ms) * MS);
-        time.unwrap().busy_ns / MS
+        meter.end_period_if_due(1_005 * MS, || (7 + cpu_ms) * MS)
     }
 
     #[test]
     fn work_in_the_kernel_and_waiting_for_the_core_count_but_polling_does_not() {
-        assert_eq!(busy_ms(900, 400, 0), 900, "sends inside the blocking call");
-        assert_eq!(busy_ms(500, 0, 0), 1_000, "another thread had the core");
+        let busy = |ms| Some(BusyTime::new(1_000 * MS, ms * MS));
         assert_eq!(
-            busy_ms(1_000, 0, 950),
-            50,
+            measure(900, 400, 0),
+            busy(900),
+            "sends inside the blocking call"
+        );
+        assert_eq!(
+            measure(500, 0, 0),
+            busy(1_000),
+            "another thread had the core"
+        );
+        assert_eq!(
+            measure(1_000, 0, 950),
+            busy(50),
             "a polling shard with little work"
         );
-        assert_eq!(busy_ms(1_001, 0, 0), 1_000, "the two clocks differ");
+        assert_eq!(measure(1_001, 0, 0), busy(1_000), "the two clocks differ");
     }
 }

@@ -143,7 +143,7 @@ fn a_core_that_hangs_is_handed_no_more_sockets_than_it_has_descriptors_for() {
         client
     };
     // Its share, and those that may wait at the first core.
-    let held = CLIENTS_MAX + PEERS_RESERVED + HANDED_SOCKETS_MAX;
+    let held = CLIENTS_MAX + PEERS_RESERVED * 3 / 4 + HANDED_SOCKETS_MAX;
     for _ in 0..held {
         // A client that has left still takes a descriptor here.
         let _client = knock();
@@ -177,7 +177,7 @@ fn the_first_core_can_use_the_sockets_that_the_others_leave_unused() {
 fn connections_for_a_hung_core_do_not_use_up_the_sockets_of_the_node() {
     let config = ExecutorConfig {
         clients_max: 1,
-        reserved_sockets_max: PEERS_RESERVED + 8,
+        reserved_sockets_max: 64,
         ..two_shards()
     };
     let server = Server::start(1, config);
@@ -187,7 +187,7 @@ fn connections_for_a_hung_core_do_not_use_up_the_sockets_of_the_node() {
         ..Hello::of_client(HelloKind::Client, CLUSTER)
     };
     let mut waiting = Vec::new();
-    for _ in 0..PEERS_RESERVED + 100 {
+    for _ in 0..200 {
         waiting.push(Client::stranger(server.address()));
         waiting
             .last_mut()

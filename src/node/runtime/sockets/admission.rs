@@ -64,7 +64,7 @@ impl Network {
     /// Returns how many sockets another shard may have, counting its clients and the sockets in its mailbox, before
     /// this shard stops handing sockets over to it.
     pub(crate) fn handed_sockets_max(&self) -> usize {
-        self.limits.clients_max + PEERS_RESERVED
+        self.budget.stalled_shard_max()
     }
 
     /// Returns whether one more socket may wait here because its target shard cannot take it. None may wait while the
@@ -76,7 +76,7 @@ impl Network {
     /// Returns whether one more socket may wait for this shard to finish starting. `waiting` is the number of sockets
     /// that wait already.
     pub(crate) fn can_queue_early_socket(&self, waiting: usize) -> bool {
-        waiting < EARLY_SOCKETS_MAX.min(self.limits.clients_max + PEERS_RESERVED)
+        waiting < EARLY_SOCKETS_MAX.min(self.budget.stalled_shard_max())
     }
 
     /// Returns whether the limit on clients allows another connection whose hello is of this kind.
@@ -88,8 +88,8 @@ impl Network {
         }
     }
 
-    /// Returns the silent connection with the earliest deadline. A connection that this node has dialed does not count
-    /// as silent while it waits for a hello.
+    /// Returns the connection that has been silent longest. A connection that this node has dialed does not count as
+    /// silent while it waits for a hello.
     fn connection_to_evict(&self) -> Option<Key> {
         let is_silent = |key: &Key| {
             let phase = self.connections.find(*key).map(|found| &found.phase);
@@ -98,8 +98,8 @@ impl Network {
                 Some(Phase::AwaitingHello(PartialHello { dialed: None, .. }) | Phase::Closing)
             )
         };
-        let mut oldest_first = self.deadlines.iter().map(|(_, key)| *key);
-        oldest_first.find(is_silent)
+        let oldest_first = self.slow_handshakes.iter().chain(&self.deadlines);
+        oldest_first.map(|(_, key)| *key).find(is_silent)
     }
 }
 

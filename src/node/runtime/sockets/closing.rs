@@ -8,8 +8,8 @@
 
 use super::connection::{Connection, PartialHello, Phase};
 use super::network::{CoreContext, Network};
-use super::partial_frames::SplitterMemory;
 use super::peer_link::PeerLinks;
+use super::splitter_memory::SplitterMemory;
 use super::tcp_state;
 use crate::runtime::clock::nanoseconds;
 use crate::runtime::core_trait::Core;

@@ -26,6 +26,7 @@ mod probes;
 mod probing;
 pub(crate) mod receiving;
 pub(crate) mod socket_budget;
+mod splitter_memory;
 pub(crate) mod starved_receives;
 pub(crate) mod tcp_state;
 pub(crate) mod tls;

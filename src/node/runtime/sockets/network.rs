@@ -17,10 +17,10 @@ use super::connection::{Connection, PartialHello, Phase};
 use super::handed_socket::HandedSocket;
 use super::notice::{NoticeKind, NoticeLog};
 use super::outbox::{QueueAction, SendQueues};
-use super::partial_frames::SplitterMemory;
 use super::peer_link::PeerLinks;
 use super::probes::Probes;
 use super::socket_budget::{SocketBudget, SocketPermit};
+use super::splitter_memory::SplitterMemory;
 use super::tls::TlsContext;
 use crate::runtime::cold::io::ColdIo;
 use crate::runtime::core_trait::Core;
@@ -73,10 +73,12 @@ pub(crate) struct Network {
     /// The scheduled timeout checks, each with its time and its connection, earliest first. A check can end a
     /// connection whose connect, hello, graceful close or incomplete frame takes too long.
     pub(crate) deadlines: VecDeque<(u64, Key)>,
+    /// The final timeout checks of the TLS connections that have outlasted their first check, earliest first.
+    pub(super) slow_handshakes: VecDeque<(u64, Key)>,
     /// The number of connected clients, including operators.
     pub(crate) clients: usize,
     /// The memory that the splitters of all clients use for incomplete frames.
-    pub(crate) splitter_totals: SplitterMemory,
+    pub(super) splitter_totals: SplitterMemory,
     /// The connections that have data to read, but whose receive operation found no free buffer.
     pub(crate) awaiting_buffer: VecDeque<Key>,
     /// The connections whose input ended in this turn. `flush` handles them.
@@ -121,6 +123,7 @@ impl Network {
             links: PeerLinks::new(seed),
             resolved: Rc::default(),
             deadlines: VecDeque::new(),
+            slow_handshakes: VecDeque::new(),
             clients: 0,
             splitter_totals: SplitterMemory::default(),
             awaiting_buffer: VecDeque::new(),
@@ -329,9 +332,11 @@ impl Network {
         io: &Rc<ColdIo>,
         context: &mut CoreContext<'_, C>,
     ) {
+        let is_due = |now_ns: u64| move |(deadline_ns, _): &mut (u64, Key)| *deadline_ns <= now_ns;
         while let Some((_, key)) = self
             .deadlines
-            .pop_front_if(|(deadline_ns, _)| *deadline_ns <= context.now_ns)
+            .pop_front_if(is_due(context.now_ns))
+            .or_else(|| self.slow_handshakes.pop_front_if(is_due(context.now_ns)))
         {
             self.on_deadline(ring, key, context);
         }
@@ -443,12 +448,12 @@ impl Network {
                 self.close(key, context);
             }
             Phase::AwaitingHello(_) | Phase::HandingOver(_)
-                if connection
+                if let Some(deadline_ns) = connection
                     .tls
                     .as_ref()
-                    .is_some_and(|it| it.may_continue(context.now_ns)) =>
+                    .and_then(|it| it.extended_deadline_ns(context.now_ns)) =>
             {
-                self.add_deadline(key, context.now_ns)
+                self.slow_handshakes.push_back((deadline_ns, key))
             }
             Phase::AwaitingHello(_) | Phase::HandingOver(_) => {
                 self.notices.log(

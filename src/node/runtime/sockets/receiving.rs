@@ -3,7 +3,7 @@
 //!
 //! Until the hello is complete, only the handshake and the hello itself are buffered. Complete frames are passed to the
 //! shard without being copied again. An incomplete frame is buffered by the connection's `Splitter`. For a peer, the
-//! announced length is trusted and reserved at once. For a client, `partial_frames` decides that.
+//! announced length is trusted and reserved at once. For a client, `splitter_memory` decides that.
 
 use super::connection::{PartialHello, Phase};
 use super::network::{CoreContext, Network};

@@ -22,6 +22,7 @@ pub(crate) struct SocketBudget {
     evicting_above: usize,
     accepted_max: usize,
     dialed_max: usize,
+    stalled_shard_max: usize,
 }
 
 /// The right to keep one socket open. It moves with the socket between shards, and returns to the budget when dropped.
@@ -42,6 +43,7 @@ impl SocketBudget {
             open: AtomicUsize::new(0),
             evicting_above,
             accepted_max,
+            stalled_shard_max: clients_max + reserved_sockets / shard_count * 3 / 4,
             dialed_max: accepted_max + shard_count * DIALING_DESCRIPTORS,
         })
     }
@@ -63,6 +65,14 @@ impl SocketBudget {
         counted.ok().map(|_| SocketPermit(Arc::clone(self)))
     }
 
+    /// Returns how many sockets may belong to a shard that hangs or is still starting, counting its clients and the
+    /// sockets that wait for it. Nothing closes those sockets, so each shard is held to its own share of the budget. A
+    /// quarter of the shard's reserve is left for its peers. Then any number of shards can stall without locking out
+    /// the others.
+    pub(crate) const fn stalled_shard_max(&self) -> usize {
+        self.stalled_shard_max
+    }
+
     /// Returns whether so many sockets are open that a new connection should evict another one.
     pub(crate) fn needs_eviction(&self) -> bool {
         self.open.load(Relaxed) > self.evicting_above
@@ -79,6 +89,17 @@ impl Drop for SocketPermit {
 mod tests {
     use super::*;
     use std::iter::from_fn;
+
+    #[test]
+    fn all_shards_but_one_can_stall_without_using_up_the_budget() {
+        let (shards, peers) = (64, 4);
+        let budget = SocketBudget::new(shards, 16, 2_944);
+        let held = (shards - 1) * (budget.stalled_shard_max() + peers);
+        let _permits: Vec<SocketPermit> = from_fn(|| budget.permit_accepted())
+            .take(held + 256)
+            .collect();
+        assert!(!budget.needs_eviction());
+    }
 
     #[test]
     fn the_last_descriptors_are_left_for_dialing() {

@@ -51,12 +51,13 @@ const RECORD_OVERHEAD_BYTES: usize = 22;
 const RECORD_PAYLOAD_BYTES_MAX: usize = 16 << 10;
 
 impl TlsConnection {
-    /// Returns whether an accepted connection may go on although the usual timeout for its hello has passed. It gets
-    /// `TLS_HANDSHAKE_TIMEOUT` if this node has answered it, or if a step has not returned yet. A connection whose
-    /// first message is still incomplete gets no extra time.
-    pub(crate) fn may_continue(&self, now_ns: u64) -> bool {
-        (self.has_answered || self.stream.is_none())
-            && now_ns < self.began_ns + nanoseconds(TLS_HANDSHAKE_TIMEOUT)
+    /// Returns the later deadline of an accepted connection whose usual timeout for a hello has passed, or `None` if it
+    /// gets no more time. It gets `TLS_HANDSHAKE_TIMEOUT` if this node has answered it, or if a step has not returned
+    /// yet. A connection whose first message is still incomplete gets no extra time.
+    pub(crate) fn extended_deadline_ns(&self, now_ns: u64) -> Option<u64> {
+        let deadline_ns = self.began_ns + nanoseconds(TLS_HANDSHAKE_TIMEOUT);
+        ((self.has_answered || self.stream.is_none()) && now_ns < deadline_ns)
+            .then_some(deadline_ns)
     }
 
     /// Encrypts the parts of a send, and returns them as one buffer of TLS records. The first `queued_handshake_bytes`

@@ -270,7 +270,7 @@ impl Group {
             .saturating_sub(applied_before.number());
         context
             .meters
-            .load
+            .load_mut()
             .count(self.id, &mut self.operations, entries);
         applied_bytes
     }

@@ -185,7 +185,7 @@ impl<S: Environment> Shard<S> {
     /// Records how busy the shard's thread was in a period that has just ended, and finds the busiest groups of that
     /// period. Called about once a second.
     pub fn on_busy_time(&mut self, time: BusyTime) {
-        self.context.meters.load.end_period(time, |id| {
+        self.context.meters.load_mut().end_period(time, |id| {
             let group = self.groups.get_mut(&id)?;
             let rate = time.rate(group.operations.take());
             Some(GroupLoad::new(
@@ -198,7 +198,7 @@ impl<S: Environment> Shard<S> {
 
     /// Records, for operators, why the shard's background tasks run without the executor glommio.
     pub fn on_glommio_unavailable(&mut self, reason: String) {
-        self.context.meters.load.set_without_glommio(reason);
+        self.context.meters.load_mut().set_without_glommio(reason);
     }
 
     /// Returns a copy of this shard's counters and state.
@@ -229,7 +229,7 @@ impl<S: Environment> Shard<S> {
             starting_replicas: self.builds.starting_count(&self.groups),
             peers: peers.collect(),
             counts: context.meters.counts().clone(),
-            load: context.meters.load.latest(context.facts.shard),
+            load: context.meters.load().latest(context.facts.shard),
             turns: self.turns,
             requests: self.requests,
             forwarded_requests: self.siblings.forwarded_requests(),

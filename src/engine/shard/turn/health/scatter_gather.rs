@@ -139,7 +139,7 @@ impl<S: Environment> Shard<S> {
             }
             GatherQuery::Times => GatherPart::Times(self.context.meters.stages().times()),
             GatherQuery::Load => {
-                GatherPart::Load(self.context.meters.load.latest(self.context.facts.shard))
+                GatherPart::Load(self.context.meters.load().latest(self.context.facts.shard))
             }
             GatherQuery::Leaders => GatherPart::Leaders(cluster_map::leader_hints(&self.groups)),
             GatherQuery::OutdatedReplicas => {

@@ -296,7 +296,7 @@ impl<S: Environment> Shard<S> {
         context.meters.on_query();
         context
             .meters
-            .load
+            .load_mut()
             .count(query.group, &mut group.operations, 1);
         group.on_query(context, to, session, &query, option);
         if let Some(session) = session {

@@ -250,13 +250,14 @@ fn large_groups_replay_together_only_if_they_can_share_a_long_read() {
             .collect()
     };
     let (mut long_count, mut short_count, mut lone_count) = (0, 0, 0);
-    for round in 20..95 {
-        // In the later rounds, one group is idle. Either of the two may be the first to be built.
-        let sequences = |round: u64| 10 * round + 1..=10 * round + 10;
+    for round in 20..49 {
+        // In the last rounds, one group is idle, and the other writes a long tail at once. The groups take turns,
+        // because either of them may be the first to be built.
+        let long = |turn: u64| 451 + 55 * turn..=505 + 55 * turn;
         match round {
-            ..45 => write_in_turn(&mut world, [GROUP, SMALL], sequences(round)),
-            45..70 => write_in_turn(&mut world, [GROUP], sequences(round)),
-            70.. => write_in_turn(&mut world, [SMALL], sequences(round - 25)),
+            ..45 => write_in_turn(&mut world, [GROUP, SMALL], 10 * round + 1..=10 * round + 10),
+            45..47 => write_in_turn(&mut world, [GROUP], long(round - 45)),
+            47.. => write_in_turn(&mut world, [SMALL], long(round - 47)),
         }
         world.crash(0);
         world.start(0);
@@ -268,13 +269,13 @@ fn large_groups_replay_together_only_if_they_can_share_a_long_read() {
             Some(tails(world).len()).filter(|it| *it < 2)
         });
         world.nodes[0].is_slow = false;
-        if round < 45 && before.iter().all(|it| *it > 40) {
+        if before.iter().all(|it| *it > 40) {
             assert_eq!(left, 0, "{before:?}");
             long_count += 1;
         } else if before.iter().all(|it| *it < 20) {
             assert_eq!(left, 1, "{before:?}");
             short_count += 1;
-        } else if before.iter().any(|it| *it < 10) && before.iter().any(|it| *it > 60) {
+        } else if before.iter().any(|it| *it < 20) && before.iter().any(|it| *it > 50) {
             assert_eq!(left, 1, "{before:?}");
             lone_count += 1;
         }

@@ -88,13 +88,26 @@ fn series_follow_keyspaces_and_not_groups() {
     cluster.succeeds(&["kv", "put", "orders", "key", &"v".repeat(337)]);
     let with = http.measures(&ratio("orders"), |it| it == 0.5);
     assert!(with.contains("margay_keyspace_state_bytes{keyspace=\"orders\"} 500"));
-    assert_eq!(with.lines().count(), without.lines().count() + 5, "{with}");
+    // Each of the two shards names up to three groups, depending on what happened in the last second.
+    let is_busiest = |line: &&str| line.starts_with("margay_shard_busiest_group_operations{");
+    let others = |text: &str| text.lines().filter(|it| !is_busiest(it)).count();
+    assert_eq!(others(&with), others(&without) + 5, "{with}");
+    assert!(with.lines().filter(is_busiest).count() <= 6, "{with}");
     http.measures("margay_leaders", |it| it == 43.0);
     http.measures(r#"margay_shard_leaders{shard="0"}"#, |it| it > 0.0);
 
     cluster.succeeds(&["keyspace", "delete", "orders", "--yes"]);
     let after = http.measures("margay_replicas", |it| it == 3.0);
-    assert!(!after.contains("orders"), "{after}");
+    assert!(
+        after
+            .lines()
+            .all(|it| is_busiest(&it) || !it.contains("orders")),
+        "{after}"
+    );
+    eventually("no shard names a deleted group", || {
+        let (_, metrics) = http.get("/metrics")?;
+        (!metrics.contains("orders")).then_some(()).ok_or(metrics)
+    });
 }
 
 #[test]

@@ -24,7 +24,7 @@ use std::thread;
 /// Test: `the_number_of_workers_grows_with_the_shards_up_to_its_limits`.
 pub(super) const WORKERS_MAX: usize = 64;
 
-/// The memory that the process must be allowed to use for each worker. A worker of a backup needs about 12 MiB for its
+/// The memory that the process must be allowed to use for each worker. A worker of a backup needs about 8 MiB for its
 /// compressor and its chunks. The rest is left for the remainder of the command.
 /// Test: `the_number_of_workers_grows_with_the_shards_up_to_its_limits`.
 const MEMORY_BYTES_PER_WORKER: u64 = 32 << 20;

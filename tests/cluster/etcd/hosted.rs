@@ -346,6 +346,13 @@ fn a_store_is_compacted_by_age_and_never_created_a_second_time() {
     assert!(!cluster.succeeds(&["keyspace", "list"]).contains(" kv "));
 }
 
+/// A replica saves its commit index at most once a second, and reports nothing when it does. A node that is killed
+/// sooner and restarts without a quorum does not know the newest keyspace. Its door then stays shut for that reason,
+/// and not for the one that a test is about.
+fn let_replicas_save_their_commit_indexes() {
+    crate::harness::pass(std::time::Duration::from_secs(4));
+}
+
 #[test]
 fn an_imported_store_stays_shut_on_all_hosts_while_an_etcd_has_the_port_on_one() {
     let (mut cluster, doors) = founders(2);
@@ -363,6 +370,7 @@ fn an_imported_store_stays_shut_on_all_hosts_while_an_etcd_has_the_port_on_one()
     await_outage(&cluster, "may not have its data");
 
     // The objection outlasts a stop of the node that made it, and a restart of the node that heard it.
+    let_replicas_save_their_commit_indexes();
     cluster.nodes.iter_mut().for_each(Node::kill);
     cluster.nodes[0].start();
     await_outage(&cluster, "which does not answer now");
@@ -443,6 +451,7 @@ fn a_new_directory_cannot_withdraw_the_objection_of_the_node_that_it_replaces() 
     assert!(doors.iter().take(2).all(|it| it.get("/livez").is_err()));
 
     // The replacement has a record of its own, so it does not open when the others are away.
+    let_replicas_save_their_commit_indexes();
     cluster.nodes[..2].iter_mut().for_each(Node::kill);
     cluster.nodes[2].kill();
     assert!(cluster.nodes[2].data().join("store-refused-by").exists());

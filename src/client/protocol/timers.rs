@@ -9,7 +9,6 @@ use super::completion::Completion;
 use super::probes::{PROBE_AFTER_NS, PROBE_PAUSE_DIVISOR};
 use super::request_number::{RequestKind, RequestNumber};
 use crate::protocol::keys::ConnectionId;
-use crate::protocol::state::link::Link;
 use crate::protocol::state::session::Binding;
 use crate::protocol::state::timer::Timer;
 use margay_wire::client::{Attachment, KeepAlive, KeepAliveItem};
@@ -17,10 +16,13 @@ use margay_wire::client::{Attachment, KeepAlive, KeepAliveItem};
 /// How long a TLS connection to a shard may take to become ready, unless `Options::silence_ns` is longer. When many
 /// clients connect at once, their handshakes wait for each other at the node. Starting over would only add to its work.
 /// A node that has frozen is still left early, because the probes find the new leader.
-///
-/// This time does not apply while an open session waits for the connection, because the session could expire meanwhile.
-/// Tests: `a_slow_handshake_with_a_shard_is_not_started_over`, `an_open_session_does_not_wait_for_a_slow_handshake`.
+/// Test: `a_slow_handshake_with_a_shard_is_not_started_over`.
 const TLS_GREETING_NS: u64 = 10_000_000_000;
+
+/// An open session could expire while it waits for a handshake that is never answered. So it waits for at most this
+/// share of its timeout, which leaves time for another attempt.
+/// Test: `an_open_session_waits_for_a_handshake_only_as_its_timeout_allows`.
+const OPEN_SESSION_GREETING_PERCENT: u64 = 40;
 
 impl Protocol {
     /// Returns the time by which [`Self::on_time`] must be called, or `u64::MAX` if nothing is scheduled.
@@ -145,18 +147,21 @@ impl Protocol {
 
     /// Returns the time of silence after which the client closes this connection.
     fn silence_timeout_ns(&self, connection: ConnectionId) -> u64 {
-        let is_open = |key| {
-            self.sessions
-                .get(key)
-                .is_some_and(|it| it.identity.is_some())
+        let link = self.link(connection);
+        let Some(link) = link.filter(|it| it.is_greeting_shard_with_tls()) else {
+            return self.options.silence_ns;
         };
-        let may_wait = |link: &Link| {
-            link.is_greeting_shard_with_tls() && !link.waiting.iter().copied().any(is_open)
-        };
-        match self.link(connection).is_some_and(may_wait) {
-            true => self.options.silence_ns.max(TLS_GREETING_NS),
-            false => self.options.silence_ns,
-        }
+        let waiting = link
+            .waiting
+            .iter()
+            .filter_map(|key| self.sessions.get(*key));
+        let greeting_ns = waiting
+            .filter(|session| session.identity.is_some())
+            .map(|session| {
+                u64::from(session.timeout_ms) * 1_000_000 * OPEN_SESSION_GREETING_PERCENT / 100
+            })
+            .fold(TLS_GREETING_NS, u64::min);
+        greeting_ns.max(self.options.silence_ns)
     }
 
     /// Returns whether a map request, a query or a bind request (to open or attach a session at a leader) waits for an

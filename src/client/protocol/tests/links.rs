@@ -300,11 +300,18 @@ fn a_slow_handshake_with_a_shard_is_not_started_over() {
     assert_eq!(ms_until_handshake_is_given_up(&mut world, "n1:1"), 10_000);
 }
 
-/// The session expires after five seconds, so there must be time for another attempt.
+/// There must be time for another attempt before the session expires.
 #[test]
-fn an_open_session_does_not_wait_for_a_slow_handshake() {
-    let (mut world, _) = World::with_session();
-    world.cut("n1:1");
-    let next = world.dials.last().expect("a dial").clone();
-    assert_eq!(ms_until_handshake_is_given_up(&mut world, &next), 2_000);
+fn an_open_session_waits_for_a_handshake_only_as_its_timeout_allows() {
+    for (session_timeout_ms, waited_ms) in [(5_000, 2_000), (15_000, 6_000), (60_000, 10_000)] {
+        let options = Options {
+            session_timeout_ms,
+            ..Options::default()
+        };
+        let (mut world, _, open) = World::opening(options);
+        world.attach("n1:1", &open, 1);
+        world.cut("n1:1");
+        let next = world.dials.last().expect("a dial").clone();
+        assert_eq!(ms_until_handshake_is_given_up(&mut world, &next), waited_ms);
+    }
 }

@@ -1,11 +1,10 @@
 //! Fetches and formats the background I/O of each node, for `margay status`.
 
-use super::parallel::in_parallel;
 use super::snapshot::ClusterSnapshot;
 use crate::terminal::rough_size;
-use margay_client::operator::{Deadline, ask};
+use margay_client::operator::Deadline;
 use margay_types::NodeId;
-use margay_wire::admin::{BackgroundLimit, BackgroundReport, BackgroundRequest, MapNode};
+use margay_wire::admin::{BackgroundLimit, BackgroundReport, BackgroundRequest};
 use serde::Serialize;
 
 /// The JSON output for the background I/O of a node.
@@ -20,16 +19,12 @@ impl BackgroundOverview {
     /// Returns the overview of each node that is up in `snapshot`. Nodes that fail to answer, such as those of older
     /// versions, are omitted.
     pub(crate) fn all(snapshot: &ClusterSnapshot, deadline: Deadline) -> Vec<Self> {
-        let nodes: Vec<&MapNode> = snapshot.up().map(|(node, _)| node).collect();
-        let answers = in_parallel(&nodes, |node| {
-            let address = snapshot.contact_address(node);
-            let report = ask(address, &BackgroundRequest::default(), deadline).ok()?;
-            Some(Self {
-                node: node.node,
-                report,
-            })
-        });
-        answers.into_iter().flatten().collect()
+        let answers = snapshot
+            .ask_all(&BackgroundRequest::default(), deadline)
+            .into_iter();
+        answers
+            .map(|(node, report)| Self { node, report })
+            .collect()
     }
 
     /// Returns a line with the node's allowance, its users and its limit. Returns `None` if no background I/O runs.

@@ -1,13 +1,12 @@
 //! Fetches and formats which I/O driver each node uses, for `margay status` and a node's web page.
 
-use super::parallel::in_parallel;
 use super::snapshot::ClusterSnapshot;
 use super::timing::merge_node_lines;
 use super::warning::Warning;
-use margay_client::operator::{Deadline, ask};
+use margay_client::operator::Deadline;
 use margay_engine::codes::Code;
 use margay_types::NodeId;
-use margay_wire::admin::{IoReport, IoRequest, MapNode};
+use margay_wire::admin::{IoReport, IoRequest};
 use serde::Serialize;
 
 /// The JSON output for the I/O driver of a node.
@@ -26,22 +25,17 @@ impl IoOverview {
     /// Returns the overview of each node that is up in `snapshot`. Nodes that fail to answer, such as those of older
     /// versions, are omitted.
     pub(crate) fn all(snapshot: &ClusterSnapshot, deadline: Deadline) -> Vec<Self> {
-        let nodes: Vec<&MapNode> = snapshot.up().map(|(node, _)| node).collect();
-        let answers = in_parallel(&nodes, |node| {
-            let report = ask(
-                snapshot.contact_address(node),
-                &IoRequest::default(),
-                deadline,
-            )
-            .ok()?;
-            Some(Self {
-                node: node.node,
+        let answers = snapshot
+            .ask_all(&IoRequest::default(), deadline)
+            .into_iter();
+        answers
+            .map(|(node, report)| Self {
+                node,
                 driver: report.driver(),
                 files: report.files(),
                 report,
             })
-        });
-        answers.into_iter().flatten().collect()
+            .collect()
     }
 
     /// Returns one line of text for each distinct driver report. The line lists the nodes that sent this report, unless

@@ -1,12 +1,11 @@
 //! Fetches and formats how busy the shards (per-core threads) of each node are, for `margay status` and a node's web
 //! page.
 
-use super::parallel::in_parallel;
 use super::snapshot::ClusterSnapshot;
 use super::timing::merge_node_lines;
-use margay_client::operator::{Deadline, ask};
+use margay_client::operator::Deadline;
 use margay_types::{GroupId, NodeId};
-use margay_wire::admin::{GroupLoad, LoadRequest, MapNode, ShardLoad};
+use margay_wire::admin::{GroupLoad, LoadRequest, ShardLoad};
 use serde::Serialize;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -30,20 +29,15 @@ impl LoadOverview {
     /// Returns the overview of each node that is up in `snapshot`. Nodes that fail to answer, such as those of older
     /// versions, are omitted.
     pub(crate) fn all(snapshot: &ClusterSnapshot, deadline: Deadline) -> Vec<Self> {
-        let nodes: Vec<&MapNode> = snapshot.up().map(|(node, _)| node).collect();
-        let answers = in_parallel(&nodes, |node| {
-            let report = ask(
-                snapshot.contact_address(node),
-                &LoadRequest::default(),
-                deadline,
-            )
-            .ok()?;
-            Some(Self {
-                node: node.node,
+        let answers = snapshot
+            .ask_all(&LoadRequest::default(), deadline)
+            .into_iter();
+        answers
+            .map(|(node, report)| Self {
+                node,
                 shards: report.shards,
             })
-        });
-        answers.into_iter().flatten().collect()
+            .collect()
     }
 
     /// Returns the lines with the utilisation of each shard, followed by the busiest groups of the fullest shards.

@@ -19,7 +19,7 @@ use super::parallel::in_parallel;
 use super::service_state::ask_service_state;
 use super::usage::Usage;
 use crate::terminal::Globals;
-use margay_client::operator::{Deadline, Line, OperatorError, ask, ask_cluster, locate};
+use margay_client::operator::{Deadline, Line, OperatorError, Question, ask, ask_cluster, locate};
 use margay_engine::admin::recovery::newest_table;
 use margay_engine::codes::{Code, Failure};
 use margay_types::{GroupId, NodeId};
@@ -337,6 +337,21 @@ impl ClusterSnapshot {
             .nodes
             .iter()
             .filter_map(move |node| Some((node, status(node)?)))
+    }
+
+    /// Sends `question` to all nodes that are up, in parallel, and returns the answers in the order of the nodes. Nodes
+    /// that fail to answer, such as those too old to know the request, are omitted.
+    pub(crate) fn ask_all<Q: Question<Answer: Send> + Sync>(
+        &self,
+        question: &Q,
+        deadline: Deadline,
+    ) -> Vec<(NodeId, Q::Answer)> {
+        let nodes: Vec<&MapNode> = self.up().map(|(node, _)| node).collect();
+        let answers = in_parallel(&nodes, |node| {
+            let answer = ask(self.contact_address(node), question, deadline).ok()?;
+            Some((node.node, answer))
+        });
+        answers.into_iter().flatten().collect()
     }
 
     /// Returns the state of a node, or `None` if it is down.

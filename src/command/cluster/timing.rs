@@ -1,10 +1,9 @@
 //! Fetches and formats the election timeout of each node, and whether the node uses leader leases, for `margay status`.
 
-use super::parallel::in_parallel;
 use super::snapshot::ClusterSnapshot;
 use crate::terminal::time;
-use margay_client::operator::{Deadline, ask};
-use margay_wire::admin::{Leases, MapNode, TimingRequest};
+use margay_client::operator::Deadline;
+use margay_wire::admin::{Leases, TimingRequest};
 use serde::Serialize;
 use std::collections::BTreeMap;
 
@@ -23,16 +22,12 @@ impl TimingOverview {
     /// Asks all nodes that are up for their timing. Omits nodes that fail to answer, such as those too old to know the
     /// request.
     pub(crate) fn all(snapshot: &ClusterSnapshot, deadline: Deadline) -> Vec<Self> {
-        let nodes: Vec<&MapNode> = snapshot.up().map(|(node, _)| node).collect();
-        let answers = in_parallel(&nodes, |node| {
-            let timing = ask(
-                snapshot.contact_address(node),
-                &TimingRequest::default(),
-                deadline,
-            )
-            .ok()?;
-            Some(Self {
-                node: node.node.number(),
+        let answers = snapshot
+            .ask_all(&TimingRequest::default(), deadline)
+            .into_iter();
+        answers
+            .map(|(node, timing)| Self {
+                node: node.number(),
                 election_timeout_ms: timing.election_timeout_ms,
                 heartbeat_ms: timing.heartbeat_ms,
                 leases: timing.leases == Leases::On,
@@ -43,8 +38,7 @@ impl TimingOverview {
                     Leases::NotYet | _ => Some("the setting is not in force yet"),
                 },
             })
-        });
-        answers.into_iter().flatten().collect()
+            .collect()
     }
 
     /// Formats the timings. Returns one line if all nodes agree. Otherwise returns one line for each distinct timing,

@@ -423,14 +423,14 @@ impl GroupSaver<'_, '_> {
     fn within_fetch_limit<T>(
         &mut self,
         node: NodeId,
-        fetch: impl FnOnce(&mut Self) -> Result<T, Failure>,
-    ) -> Result<T, Failure> {
+        fetch: impl FnOnce(&mut Self) -> Result<Result<T, OperatorError>, Failure>,
+    ) -> Result<Result<T, OperatorError>, Failure> {
         let limit = self.nodes.fetch_limit(node);
         let _permit = limit.acquire();
         // The command may have been interrupted during the wait.
         self.pacer.add_progress(0)?;
         let stopwatch = Deadline::after(Duration::ZERO);
-        fetch(self).inspect(|_| limit.adapt(stopwatch.elapsed()))
+        fetch(self).inspect(|answer| limit.adapt(answer, stopwatch.elapsed()))
     }
 
     /// Sends a request. Repeats it after a temporary refusal, until the timeout. If the node cannot be reached, repeats

@@ -50,12 +50,12 @@ impl RequestLimit {
         Permit(self)
     }
 
-    /// Adjusts the limit after a request that took `answer_time`.
-    pub(super) fn adapt(&self, answer_time: Duration) {
+    /// Adjusts the limit after a request that took `answer_time`. A failure never raises the limit.
+    pub(super) fn adapt<T, E>(&self, answer: &Result<T, E>, answer_time: Duration) {
         let mut counts = self.counts();
         if answer_time > SLOW_ANSWER_MIN {
             counts.limit = (counts.limit / 2).max(1);
-        } else if answer_time < FAST_ANSWER_MAX && counts.limit < self.limit_max {
+        } else if answer.is_ok() && answer_time < FAST_ANSWER_MAX && counts.limit < self.limit_max {
             counts.limit += 1;
             self.permit_freed.notify_one();
         }
@@ -82,10 +82,16 @@ mod tests {
     fn fast_answers_raise_the_limit_and_slow_answers_lower_it() {
         let requests = RequestLimit::new(1, 4);
         let limits = [1, 1, 1, 1, 700, 2_000, 2_000, 2_000].map(|answer_ms| {
-            requests.adapt(Duration::from_millis(answer_ms));
+            requests.adapt::<(), ()>(&Ok(()), Duration::from_millis(answer_ms));
             requests.counts().limit
         });
         assert_eq!(limits, [2, 3, 4, 4, 4, 2, 1, 1]);
+        requests.adapt::<(), ()>(&Err(()), Duration::ZERO);
+        assert_eq!(
+            requests.counts().limit,
+            1,
+            "a quick failure is no fast answer"
+        );
     }
 
     #[test]

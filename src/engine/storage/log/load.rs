@@ -27,7 +27,7 @@ use crate::storage::format::record::{
     RECORD_HEADER_BYTES, RecordError, RecordKind, RecordView, claimed_bytes,
 };
 use crate::storage::log::Log;
-use crate::storage::log::read_cache::FetchedSpan;
+use crate::storage::log::read_cache::{FetchedSpan, ReadCache};
 use crate::storage::log::span::SegmentSpan;
 use crate::storage::memory::index::IndexItem;
 use margay_types::{GroupId, Index};
@@ -87,7 +87,7 @@ impl<F: Clone> CoalescedRead<F> {
     async fn append_entries<D: Disk<File = F>>(
         &self,
         disk: &D,
-        fetched: &FetchedSpan,
+        (read_cache, fetched): (&ReadCache, &FetchedSpan),
         request: LoadRequest,
         loaded: &mut LoadedEntries,
     ) -> Result<bool, StorageError> {
@@ -98,6 +98,7 @@ impl<F: Clone> CoalescedRead<F> {
             let wants_more = match shared.map(|parts| picker.append_wanted(item, &parts, loaded)) {
                 Some(Ok(wants_more)) => wants_more,
                 Some(Err(_)) | None => {
+                    read_cache.clear();
                     let (block, skipped) = span.read(disk).await?;
                     let whole = block.slice(skipped..skipped + item.length as usize);
                     picker.append_wanted(item, &[whole], loaded)?
@@ -238,9 +239,9 @@ impl<D: Disk> Log<D> {
             };
             for (coalesced, fetched) in reads.iter().zip(&fetched) {
                 let appended = coalesced
-                    .append_entries(&disk, fetched, request, &mut loaded)
+                    .append_entries(&disk, (&read_cache, fetched), request, &mut loaded)
                     .await;
-                if !appended.inspect_err(|_| read_cache.clear())? {
+                if !appended? {
                     break;
                 }
             }

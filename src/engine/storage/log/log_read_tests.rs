@@ -48,10 +48,13 @@ fn a_shared_read_that_returns_wrong_bytes_once_fails_no_group() {
     let log = interleaved(&TestDisk::new(), 5);
     log.disk().garbles_next_read.set(true);
     for group in [GROUP, OTHER] {
+        log.disk().read_count.set(0);
         let mut last = Index::ZERO;
         load_next(&log, group, &mut last);
         assert_eq!(last, Index::new(5));
     }
+    let reads = log.disk().read_count.get();
+    assert_eq!(reads, 1, "the wrong bytes must not stay in the cache");
 }
 
 #[test]

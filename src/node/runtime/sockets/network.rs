@@ -453,7 +453,11 @@ impl Network {
                     .as_ref()
                     .and_then(|it| it.extended_deadline_ns(context.now_ns)) =>
             {
-                self.slow_handshakes.push_back((deadline_ns, key))
+                // The deadline counts from the first TLS bytes, so it can precede that of an older connection.
+                let position = self
+                    .slow_handshakes
+                    .partition_point(|it| it.0 <= deadline_ns);
+                self.slow_handshakes.insert(position, (deadline_ns, key));
             }
             Phase::AwaitingHello(_) | Phase::HandingOver(_) => {
                 self.notices.log(

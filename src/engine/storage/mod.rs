@@ -55,6 +55,7 @@ pub use contents::LogContents;
 pub use device::block::{Block, Pool, Slice};
 pub use device::disk::{BlockingJob, ColdTask, Disk, FileAccess, OpenMode, WriteToken};
 pub use device::disk_budget::DiskBudget;
+pub(crate) use device::disk_budget::UpkeepKind;
 pub(crate) use device::recent_count::LastCounted;
 #[cfg(test)]
 pub(crate) use device::test_disk::{TestDisk, run};

@@ -1,4 +1,5 @@
-//! Defines the request that reports how busy each shard (per-core thread) of a node is, and which groups keep it busy.
+//! Defines the request that reports how busy each shard (per-core thread) of a node is, and which groups have the
+//! most operations.
 
 use margay_types::{GroupId, ShardId};
 use serde::{Deserialize, Serialize};

@@ -1,7 +1,8 @@
-//! Tracks how busy a shard is, and which of its groups keep it busy.
+//! Tracks how busy a shard is, and which of its groups have the most operations.
 //!
 //! A node's total processor time hides a single full core, although that core limits all of its groups. So each shard
-//! reports its own utilisation, and names the groups that an operator could move away or split.
+//! reports its own utilisation, and names the groups that an operator could move away or split. The groups are ranked
+//! by their operations, not by processor time, so a group with few but costly operations may be missing.
 //!
 //! The event loop measures the time, and reports it at the end of each period. Each group counts its own operations,
 //! because a lookup in a table would slow down every operation. The meter only lists the groups that have had any, so

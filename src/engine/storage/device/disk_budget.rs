@@ -40,6 +40,15 @@ pub(in crate::storage) struct BudgetRates {
     pub(in crate::storage) operation_ns: u64,
 }
 
+/// Selects one of the two reserves for *upkeep*: small commands that keep something alive or release it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum UpkeepKind {
+    /// The command's operation never grows the state.
+    Always,
+    /// This command does not grow the state, but others of its operation do.
+    ThisTime,
+}
+
 /// The IOPS and bandwidth limits of a node's disk, and the time that is booked against them.
 #[derive(Debug, Default)]
 pub struct DiskBudget {
@@ -163,15 +172,15 @@ impl DiskBudget {
         }
     }
 
-    /// Books a command of `bytes` against the upkeep reserve with the index `reserve`, which all groups share.
-    pub(crate) fn book_upkeep(&self, reserve: usize, bytes: u64, now_ns: u64) {
+    /// Books a command of `bytes` against the upkeep reserve of `kind`, which all groups share.
+    pub(crate) fn book_upkeep(&self, kind: UpkeepKind, bytes: u64, now_ns: u64) {
         let cost_ns = self.command_cost_ns(bytes, now_ns) * UPKEEP_BUDGET_DIVISOR;
-        self.upkeep[reserve].book(cost_ns, now_ns);
+        self.upkeep[kind as usize].book(cost_ns, now_ns);
     }
 
-    /// Returns the debt on the upkeep reserve with the index `reserve`.
-    pub(crate) fn upkeep_debt_ns(&self, reserve: usize, now_ns: u64) -> u64 {
-        self.upkeep[reserve].remaining_ns(now_ns)
+    /// Returns the debt on the upkeep reserve of `kind`.
+    pub(crate) fn upkeep_debt_ns(&self, kind: UpkeepKind, now_ns: u64) -> u64 {
+        self.upkeep[kind as usize].remaining_ns(now_ns)
     }
 
     pub(crate) const fn congested_groups(&self) -> &RecentCount {

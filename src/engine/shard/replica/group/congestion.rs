@@ -17,7 +17,7 @@
 //! it has, and the remaining commands make room.
 
 use crate::limits::{UPKEEP_BUDGET_DIVISOR, UPKEEP_COMMANDS_MAX};
-use crate::storage::{DiskBudget, LastCounted};
+use crate::storage::{DiskBudget, LastCounted, UpkeepKind};
 use margay_types::Index;
 use std::collections::VecDeque;
 
@@ -26,15 +26,6 @@ const BURST_NS: u64 = 250_000_000;
 
 /// The shares of all groups together are the budget divided by this number.
 const SHARES_DIVISOR: u64 = 2;
-
-/// Selects one of a group's two reserves.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum UpkeepKind {
-    /// The command's operation never grows the state.
-    Always,
-    /// This command does not grow the state, but others of its operation do.
-    ThisTime,
-}
 
 /// The commands that a leader has admitted through one reserve.
 #[derive(Debug, Default)]
@@ -87,8 +78,7 @@ impl CongestionPasses {
         // An index from `next` on belongs to a command that a later check has refused.
         reserve.unapplied.retain(|it| applied < *it && *it < next);
         let is_guaranteed = reserve.spent_until_ns <= now_ns + BURST_NS;
-        let is_left_over =
-            || budget.is_some_and(|it| it.upkeep_debt_ns(kind as usize, now_ns) <= BURST_NS);
+        let is_left_over = || budget.is_some_and(|it| it.upkeep_debt_ns(kind, now_ns) <= BURST_NS);
         if reserve.unapplied.len() >= UPKEEP_COMMANDS_MAX || !(is_guaranteed || is_left_over()) {
             return false;
         }
@@ -97,7 +87,7 @@ impl CongestionPasses {
                 reserve.spent_until_ns.max(now_ns) + cost_ns * UPKEEP_BUDGET_DIVISOR;
         }
         if let Some(budget) = budget {
-            budget.book_upkeep(kind as usize, bytes, now_ns);
+            budget.book_upkeep(kind, bytes, now_ns);
         }
         reserve.unapplied.push_back(next);
         true

@@ -63,6 +63,7 @@ mod replays;
 mod restarts;
 mod resting;
 mod restore_faults;
+mod restore_steps;
 mod restores;
 mod reverts;
 mod revocations;

@@ -159,7 +159,7 @@ const BY_SCHEDULE: &[(Mutant, &str)] = &[
     ),
     (
         Mutant::SessionsOutliveRestore,
-        "backups::a_restored_group_ends_its_sessions_and_goes_on_in_a_later_era",
+        "restore_steps::a_restored_group_ends_its_sessions_and_goes_on_in_a_later_era",
     ),
     (
         Mutant::HoldLetsEntryThrough,

@@ -1,6 +1,6 @@
 //! A restore meets what else happens in a cluster: elections, repeats, other restores, recoveries, moves and deletions.
 
-use crate::backups::{ERA, STATE, Saved, open, save, saved_shelves, send, step, try_ask};
+use crate::backups::{ERA, STATE, Saved, save, saved_shelves, try_ask};
 use crate::changes::{ask, begin_move, demand_on, finish, mapped};
 use crate::client::{Client, GROUP, Told, formed, leader_of};
 use crate::deletions::delete;
@@ -8,6 +8,7 @@ use crate::histories::{await_same, write};
 use crate::machine::Tell;
 use crate::moving::overheard;
 use crate::recovering::{look, recover, tell};
+use crate::restore_steps::{open, send, step};
 use crate::shelf::view;
 use crate::world::World;
 use margay_machine::era_of;

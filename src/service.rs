@@ -31,8 +31,8 @@ use margay_node::runtime::host::memory;
 use margay_node::runtime::host::systemd::Notifier;
 use margay_node::runtime::resource_limits;
 use margay_node::runtime::{
-    CoreEnvironment, DirectoryLock, DirectoryWatch, Executor, ExecutorConfig, HostCores,
-    RuntimeError, Security, ShardCore, ShardPlacement, Shards, avoid_shard_cores,
+    CoreEnvironment, DirectoryLock, DirectoryWatch, Executor, ExecutorConfig, HelperCores,
+    HostCores, RuntimeError, Security, ShardCore, ShardPlacement, Shards, avoid_shard_cores,
 };
 use margay_raft::Options;
 use margay_raft::options::Window;
@@ -185,17 +185,15 @@ fn warn_of_flaws(machines: &Registry) {
     }
 }
 
-/// Starts a thread for TLS handshakes for each core that has no shard, and the thread that reloads renewed
+/// Starts a thread for TLS handshakes for each core that is left to helpers, and the thread that reloads renewed
 /// certificates.
 fn start_tls_threads(security: &Security, shards: &[ShardPlacement]) -> Result<(), RuntimeError> {
-    for _ in 0..HostCores::detect().count_without_shard(shards).max(1) {
-        let (work, shards) = (security.handshakes.worker(), shards.to_vec());
+    let free_count = HostCores::detect().count_without_shard(shards);
+    let helper_count = HelperCores::beside(shards).count().unwrap_or(free_count);
+    for _ in 0..free_count.min(helper_count).max(1) {
         let started = thread::Builder::new()
             .name("handshakes".to_owned())
-            .spawn(move || {
-                avoid_shard_cores(&shards);
-                work();
-            });
+            .spawn(security.handshakes.worker());
         started.map_err(|source| RuntimeError::Kernel {
             what: "start a thread for handshakes",
             source,

@@ -3,11 +3,11 @@
 
 use crate::directories::{as_nobody, give_away};
 use crate::harness::{
-    Cluster, Http, Node, after, demand_printed, eventually, is_root, margay, name_spaces, node_on,
-    skip, text,
+    Cluster, Http, Node, after, demand_printed, eventually, has_io_uring, is_root, margay,
+    name_spaces, node_on, skip, text,
 };
 use crate::refusals::behind_mount;
-use margay::runtime::allowed_cores;
+use margay::runtime::{allowed_cores, parse_core_list};
 use rustix::process::Signal;
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
@@ -109,6 +109,36 @@ fn a_shard_takes_a_core_outside_of_the_affinity_and_helpers_stay_inside() {
         );
     }
     assert!(node.stop().success());
+}
+
+#[test]
+fn all_helpers_and_the_workers_of_both_drivers_stay_off_the_core_of_the_shard() {
+    let [_, .., shard_core] = allowed_cores()[..] else {
+        return skip("cores", "it takes two cores");
+    };
+    let drivers = [("uring", "iou-wrk"), ("epoll", "log-writer")];
+    for (driver, worker) in drivers
+        .into_iter()
+        .filter(|it| it.0 == "epoll" || has_io_uring())
+    {
+        let cluster = Cluster::blank(0);
+        let mut node = cluster.stranger("n1");
+        node.set_cores(&shard_core.to_string());
+        node.add_setting(&format!("io.driver={driver}"));
+        node.start();
+        eventually("its logs", || node.status());
+        let threads = threads(&node);
+        // With buffered files, io_uring gets no file operations, and so starts no worker.
+        let is_worker = |name: &str| name.starts_with(worker) || name == "log-writer";
+        assert!(threads.iter().any(|it| is_worker(&it.0)), "{threads:?}");
+        for (name, cores) in &threads {
+            let has_core = parse_core_list(cores)
+                .expect("a list")
+                .contains(&shard_core);
+            assert_eq!(has_core, name == "shard-0", "{name}: {threads:?}");
+        }
+        assert!(node.stop().success());
+    }
 }
 
 #[test]

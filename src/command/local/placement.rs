@@ -120,13 +120,13 @@ pub(crate) fn contention_warning(
     host: &HostCores,
     shard_count: usize,
 ) -> Option<String> {
-    let usable = host.allowed.len().min(host.quota);
-    let lacks_cores = match cores {
-        Cores::Auto => shard_count > usable,
-        Cores::List(_) => host.quota < host.allowed.len() && shard_count > host.quota,
-        Cores::Anywhere(_) => false,
+    let usable = match cores {
+        Cores::Auto => host.allowed.len().min(host.quota),
+        // A list may name cores that are not in `allowed`, so only the quota limits its shards.
+        Cores::List(_) => host.quota,
+        Cores::Anywhere(_) => shard_count,
     };
-    if lacks_cores {
+    if shard_count > usable {
         return Some(format!(
             "{shard_count} shards share the time of {}",
             counted(usable, "core")
@@ -206,7 +206,7 @@ mod tests {
     fn host(allowed: &[usize]) -> HostCores {
         HostCores {
             allowed: allowed.to_vec(),
-            quota: allowed.len(),
+            quota: allowed.len().max(7),
             isolated: Vec::new(),
             can_pin: |core| core < 7,
         }
@@ -266,6 +266,15 @@ mod tests {
                 shards > 2
             );
         }
+    }
+
+    #[test]
+    fn warns_of_a_quota_that_is_too_small_for_the_shards_on_isolated_cores() {
+        let (mut host, cores) = (host(&[0, 1]), Cores::List(vec![2, 3, 4, 5]));
+        assert_eq!(contention_warning(&cores, &host, 4), None);
+        host.quota = 3;
+        let warning = contention_warning(&cores, &host, 4).unwrap();
+        assert_eq!(warning, "4 shards share the time of 3 cores");
     }
 
     #[test]

@@ -287,6 +287,10 @@ pub(crate) const EXECUTOR_LOCKABLE_BYTES: u64 = 1 << 20;
 /// Test: `a_durable_write_does_not_wait_for_cold_work`.
 pub(crate) const COLD_FILE_THREADS: usize = 2;
 
+/// The maximum number of shards whose helper threads and file I/O share one hardware thread. It fits the one core in
+/// eight that `shards.cores = auto` leaves free. Test: `the_file_io_of_many_shards_is_not_moved_to_one_core`.
+pub(crate) const SHARDS_PER_HELPER_CORE_MAX: usize = 8;
+
 /// The stack size of a worker thread for file operations. It is small because the thread only makes system calls.
 pub(crate) const FILE_THREAD_STACK_BYTES: usize = 256 << 10;
 

@@ -42,7 +42,7 @@ use margay_node::config::{Config, SecurityConfig, SecurityMode};
 use margay_node::config::{SETTINGS, Setting};
 use margay_node::runtime::host::diagnosis;
 use margay_node::runtime::{DirectoryLock, HostCores, RuntimeError, ShardPlacement, Signals};
-use margay_node::runtime::{Security, huge_pages};
+use margay_node::runtime::{HelperCores, Security, huge_pages};
 use services::Services;
 use std::path::Path;
 use std::sync::Arc;
@@ -140,11 +140,11 @@ impl Run {
             }
         }
         huge_pages::disable();
+        HelperCores::beside(&prepared.shards).restrict_helpers();
         let (_children, signals) = services.start(
             globals,
             &prepared.config,
             prepared.node.cluster.is_zero(),
-            &prepared.shards,
             prepared.signals,
         )?;
         let data = prepared.config.data.clone();

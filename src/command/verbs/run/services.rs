@@ -21,7 +21,7 @@ use crate::terminal::{Globals, rough_size};
 use margay_engine::codes::{Code, Failure};
 use margay_node::config::{Config, Layers};
 use margay_node::runtime::host::memory;
-use margay_node::runtime::{ShardPlacement, Signals, avoid_shard_cores, service_state};
+use margay_node::runtime::{Signals, service_state};
 use margay_wire::admin;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -151,7 +151,6 @@ impl Services {
         globals: &Globals,
         config: &Config,
         is_blank: bool,
-        shards: &[ShardPlacement],
         signals: Signals,
     ) -> Result<(RunningChildren, Signals), Failure> {
         let (conflicts, permit) = (
@@ -168,7 +167,7 @@ impl Services {
             .collect();
         let (services, running) = (Arc::new(self), RunningChildren(Arc::clone(&children)));
         let (shared, own_globals) = (Arc::clone(&services), globals.clone());
-        spawn("founding", shards, move || {
+        spawn("founding", move || {
             if let Some(founding) = &shared.founding {
                 founding.run(&shared.data, &own_globals);
             }
@@ -181,7 +180,7 @@ impl Services {
                 globals.clone(),
             );
             let (mut conflicts, permit) = (conflicts.clone(), permit.clone());
-            spawn("child", shards, move || {
+            spawn("child", move || {
                 let command = &services.commands[index];
                 children[index].supervise(
                     || services.prepare_start(command, &mut conflicts, &permit, &globals),
@@ -258,18 +257,9 @@ impl Services {
     }
 }
 
-/// Starts a thread that stays off the CPU cores of the shards (the node's per-core threads), unless every allowed core
-/// has a shard. Processes that the new thread spawns inherit this restriction.
-fn spawn(
-    name: &str,
-    shards: &[ShardPlacement],
-    work: impl FnOnce() + Send + 'static,
-) -> Result<(), Failure> {
-    let shards = shards.to_vec();
-    let started = thread::Builder::new().name(name.to_owned()).spawn(move || {
-        avoid_shard_cores(&shards);
-        work();
-    });
+/// Starts a thread. The thread, and the processes that it spawns, inherit the cores for helpers from the main thread.
+fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> Result<(), Failure> {
+    let started = thread::Builder::new().name(name.to_owned()).spawn(work);
     started.map(drop).map_err(|error| {
         let failure = Failure::new(Code::KernelRefused).with("call", "start a thread");
         failure.with("reason", error)

@@ -18,7 +18,8 @@ use crate::runtime::cold::disk::RingDisk;
 use crate::runtime::cold::io::ColdIo;
 use crate::runtime::core_trait::Core;
 use crate::runtime::error::RuntimeError;
-use crate::runtime::host::placement::{ShardPlacement, avoid_shard_cores};
+use crate::runtime::host::helper_cores::HelperCores;
+use crate::runtime::host::placement::ShardPlacement;
 use crate::runtime::host::resource_limits;
 use crate::runtime::host::signal::Signals;
 use crate::runtime::kernel::buffers::ReceiveBufferSizes;
@@ -172,6 +173,7 @@ struct ShardLaunch<C> {
     listener: OwnedFd,
     /// The scheduler for the background I/O of all shards.
     scheduler: Arc<BackgroundScheduler>,
+    helper_cores: HelperCores,
     sockets: Arc<SocketBudget>,
     mailbox: Mailbox<MailboxMessage<C>>,
     blocking_threads: BlockingThreads<MailboxMessage<C>>,
@@ -226,6 +228,7 @@ impl<C: Core + 'static> Executor<C> {
             config.disk_budget.as_deref(),
             config.background_bytes_per_second,
         ));
+        let helper_cores = HelperCores::beside(&config.shards);
         for number in 0..u16::try_from(config.shards.len()).expect("shards are cores") {
             let start = ShardLaunch {
                 config: config.clone(),
@@ -235,6 +238,7 @@ impl<C: Core + 'static> Executor<C> {
                     .try_clone()
                     .map_err(kernel_error("share the port"))?,
                 scheduler: Arc::clone(&scheduler),
+                helper_cores: helper_cores.clone(),
                 sockets: Arc::clone(&sockets),
                 mailbox: Mailbox::new(MAILBOX_MESSAGES_MAX)
                     .map_err(kernel_error("make a mailbox"))?,
@@ -346,9 +350,7 @@ impl<C: Core + 'static> ShardLaunch<C> {
             // A log may have one additional write in flight, which only records that its earlier writes are durable.
             writes_max: self.config.writes_in_flight + 1,
             directory_lock: self.config.directory_lock.clone(),
-            // The file worker threads inherit the shard's CPU affinity. With an empty list, this call allows all of the
-            // process's CPUs again.
-            unpin: || avoid_shard_cores(&[]),
+            worker_cores: self.helper_cores.for_files().map(<[usize]>::to_vec),
         }
     }
 

@@ -14,6 +14,7 @@ pub(crate) mod directory_lock;
 pub(crate) mod directory_watch;
 pub mod disk_limits;
 pub mod disk_probe;
+pub(crate) mod helper_cores;
 pub mod huge_pages;
 pub mod inspection;
 pub(crate) mod lock_marker;

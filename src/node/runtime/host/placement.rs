@@ -1,12 +1,13 @@
 //! Detects which CPU cores this process may use, and pins threads to them.
 //!
-//! A node's work is divided into *shards*, each with its own thread. These threads can be pinned, and other threads can
-//! be kept off their cores.
+//! A node's work is divided into *shards*, each with its own thread. These threads can be pinned. The module
+//! `helper_cores` keeps other threads off their cores.
 
 use rustix::io::Errno;
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 use std::fs;
 use std::io;
+use std::sync::OnceLock;
 use std::thread;
 
 /// Where the thread of a shard runs.
@@ -19,6 +20,14 @@ pub enum ShardPlacement {
 }
 
 impl ShardPlacement {
+    /// Returns the core that the thread is pinned to, if any.
+    pub(crate) const fn core(self) -> Option<usize> {
+        match self {
+            Self::Core(core) => Some(core),
+            Self::Anywhere => None,
+        }
+    }
+
     /// Pins the calling thread to its core. Does nothing for `Anywhere`.
     ///
     /// The async executor (glommio) could pin the thread too, but it panics if `/sys` has no CPU topology, as in some
@@ -33,9 +42,7 @@ impl ShardPlacement {
         if core >= CpuSet::MAX_CPU {
             return Err(Errno::INVAL.into());
         }
-        let mut cores = CpuSet::new();
-        cores.set(core);
-        Ok(sched_setaffinity(None, &cores)?)
+        Ok(sched_setaffinity(None, &cpu_set(&[core]))?)
     }
 }
 
@@ -44,8 +51,8 @@ impl ShardPlacement {
 pub struct HostCores {
     /// The online cores in the affinity mask of the process, in ascending order.
     pub allowed: Vec<usize>,
-    /// The CPU quota of the control group, as a number of whole cores. It is at least 1, and at most the number of
-    /// allowed cores. Without a quota, it is the number of allowed cores.
+    /// The CPU quota of the control group, as a number of whole cores. It is at least 1. Without a quota, it is the
+    /// number of cores that a thread can be pinned to, which exceeds the number of allowed cores under `isolcpus`.
     pub quota: usize,
     /// The isolated cores (`isolcpus`), between which the kernel's scheduler does not move threads.
     pub isolated: Vec<usize>,
@@ -61,7 +68,10 @@ impl HostCores {
         if shards.contains(&ShardPlacement::Anywhere) {
             return Some("they are not pinned");
         }
-        let is_quota_tight = self.quota < self.allowed.len() && self.quota <= shards.len();
+        let pinned = shards.iter().filter_map(|it| it.core());
+        let used_count =
+            self.allowed.len() + pinned.filter(|it| !self.allowed.contains(it)).count();
+        let is_quota_tight = self.quota < used_count && self.quota <= shards.len();
         is_quota_tight.then_some("they would use up the quota of the control group")
     }
 
@@ -73,36 +83,57 @@ impl HostCores {
             ShardPlacement::Core(core) => self.allowed.contains(core),
             ShardPlacement::Anywhere => true,
         });
-        self.quota.saturating_sub(taken.count())
+        let usable = self.quota.min(self.allowed.len());
+        usable.saturating_sub(taken.count())
     }
 
     /// Reads the cores and the quota of this process from the kernel.
     pub fn detect() -> Self {
         let allowed = allowed_cores();
         Self {
-            quota: thread::available_parallelism().map_or(allowed.len(), usize::from),
+            quota: read_quota().unwrap_or(allowed.len()),
             allowed,
             isolated: read_core_list("isolated"),
             can_pin: |core| {
                 let trial = thread::Builder::new()
                     .spawn(move || ShardPlacement::Core(core).pin_this_thread());
-                trial.is_ok_and(|trial| matches!(trial.join(), Ok(Ok(()))))
+                // If no thread can be started, the core is not to blame. The node then reports the limit of threads.
+                trial.map_or(true, |trial| matches!(trial.join(), Ok(Ok(()))))
             },
         }
     }
 }
 
-/// Returns the cores that this process may run on, in ascending order. Uses `sched_getaffinity`, because the list in
-/// `/proc/self/status` includes offline cores.
+/// Returns the CPU quota in whole cores, or the number of cores in the cpuset if that is lower.
+///
+/// `available_parallelism` also limits its result by the affinity of the calling thread. Under `isolcpus`, that would
+/// hide a quota that is larger than the affinity but too small for the shards. So a temporary thread first widens its
+/// own affinity as far as the kernel allows.
+fn read_quota() -> Option<usize> {
+    let reader = thread::Builder::new().spawn(|| {
+        let _ = sched_setaffinity(None, &cpu_set(&Vec::from_iter(0..CpuSet::MAX_CPU)));
+        thread::available_parallelism()
+    });
+    let quota = reader.ok().and_then(|it| it.join().ok());
+    let quota = quota.unwrap_or_else(thread::available_parallelism);
+    quota.ok().map(usize::from)
+}
+
+/// Returns the cores that this process was started on, in ascending order. Uses `sched_getaffinity`, because the list
+/// in `/proc/self/status` includes offline cores.
+///
+/// The first result is kept, because a node later restricts its main thread to the cores for helper threads.
 #[must_use]
 pub fn allowed_cores() -> Vec<usize> {
-    match sched_getaffinity(Some(rustix::process::getpid())) {
+    static CORES: OnceLock<Vec<usize>> = OnceLock::new();
+    let read = || match sched_getaffinity(Some(rustix::process::getpid())) {
         Ok(set) => (0..CpuSet::MAX_CPU)
             .filter(|core| set.is_set(*core))
             .collect(),
         // The call fails if the host has more cores than a `CpuSet` can hold.
         Err(_) => read_core_list("online"),
-    }
+    };
+    CORES.get_or_init(read).clone()
 }
 
 /// Returns the physical core that the hardware thread (logical CPU) `thread` belongs to. The result is the lowest
@@ -140,17 +171,13 @@ pub fn parse_core_list(list: &str) -> Option<Vec<usize>> {
     Some(cores)
 }
 
-/// Restricts the calling thread to the allowed cores that no shard is pinned to. Threads that it starts later inherit
-/// the restriction.
-pub fn avoid_shard_cores(shards: &[ShardPlacement]) {
-    let mut cores = CpuSet::new();
-    for core in allowed_cores() {
-        if core < CpuSet::MAX_CPU && !shards.contains(&ShardPlacement::Core(core)) {
-            cores.set(core);
-        }
+/// Converts a list of cores to an affinity mask. Leaves out the cores that a mask cannot hold.
+pub(crate) fn cpu_set(cores: &[usize]) -> CpuSet {
+    let mut set = CpuSet::new();
+    for core in cores.iter().filter(|it| **it < CpuSet::MAX_CPU) {
+        set.set(*core);
     }
-    // If every core has a shard, the kernel rejects the empty set, and the thread keeps its affinity.
-    let _ = sched_setaffinity(None, &cores);
+    set
 }
 
 #[cfg(test)]
@@ -178,6 +205,32 @@ mod tests {
         assert_eq!(host(8).count_without_shard(&[Core(1), Core(2), Core(8)]), 6);
         assert_eq!(host(4).count_without_shard(&[Anywhere; 3]), 1);
         assert_eq!(host(4).count_without_shard(&[Anywhere; 9]), 0);
+    }
+
+    #[test]
+    fn shards_on_isolated_cores_do_not_poll_under_a_tight_quota() {
+        let shards = Vec::from_iter((2..8).map(ShardPlacement::Core));
+        for (quota, may_poll) in [(2, false), (4, false), (6, false), (7, true), (8, true)] {
+            let host = HostCores {
+                allowed: vec![0, 1],
+                quota,
+                isolated: (2..8).collect(),
+                can_pin: |_| true,
+            };
+            assert_eq!(
+                host.reason_not_to_poll(&shards).is_none(),
+                may_poll,
+                "{quota}"
+            );
+        }
+    }
+
+    #[test]
+    fn the_quota_does_not_depend_on_the_affinity_of_the_caller() {
+        let host = HostCores::detect();
+        let first = ShardPlacement::Core(host.allowed[0]);
+        let pinned = thread::spawn(move || first.pin_this_thread().map(|()| HostCores::detect()));
+        assert_eq!(pinned.join().unwrap().unwrap().quota, host.quota);
     }
 
     #[test]

@@ -16,6 +16,7 @@
 //!   has opened in the meantime.
 
 use super::operation::{DIRECTORY_MODE, FILE_MODE, Operation, OperationOutput, Outcome};
+use crate::runtime::host::placement::{allowed_cores, cpu_set};
 use crate::runtime::limits::{COLD_FILE_THREADS, FILE_THREAD_STACK_BYTES};
 use crate::runtime::slots::Key;
 use crossbeam::queue::SegQueue;
@@ -24,6 +25,7 @@ use margay_types::mutant::{self, Mutant};
 use rustix::event::{EventfdFlags, eventfd};
 use rustix::fs::{self, Advice, FallocateFlags, Mode, OFlags};
 use rustix::io::{Errno, ReadWriteFlags, pread, pwrite, pwritev2, retry_on_intr};
+use rustix::thread::{CpuSet, sched_setaffinity};
 use std::collections::VecDeque;
 use std::ffi::CStr;
 use std::io::{self, IoSlice};
@@ -41,9 +43,9 @@ pub(crate) struct FileOptions {
     pub(crate) writes_max: usize,
     /// The descriptor that holds the lock on the data directory.
     pub(crate) directory_lock: Option<Arc<OwnedFd>>,
-    /// Resets the CPU affinity of the calling thread. Each worker calls it first, because a new thread inherits the
-    /// shard's affinity, and should be able to use the other CPUs of the process too.
-    pub(crate) unpin: fn(),
+    /// The cores for the worker threads, and for those of io_uring. With `None`, the worker threads may use all cores
+    /// of the process, and those of io_uring stay on the shard's core.
+    pub(crate) worker_cores: Option<Vec<usize>>,
 }
 
 /// The worker threads of one shard.
@@ -84,21 +86,23 @@ impl FileThreads {
             // belongs to the other's write.
             FileAccess::Buffered => 1,
         };
+        let cores = cpu_set(&options.worker_cores.clone().unwrap_or_else(allowed_cores));
         for _ in 0..writer_count {
-            this.spawn("log-writer", options.unpin, |it| &it.durable)?;
+            this.spawn("log-writer", cores, |it| &it.durable)?;
         }
         for _ in 0..COLD_FILE_THREADS {
-            this.spawn("files", options.unpin, |it| &it.cold)?;
+            this.spawn("files", cores, |it| &it.cold)?;
         }
         Ok(this)
     }
 
-    /// Starts one worker. `queue` selects the queue from which the worker takes its calls.
-    fn spawn(&mut self, name: &str, unpin: fn(), queue: fn(&Shared) -> &Queue) -> io::Result<()> {
+    /// Starts one worker on `cores`. `queue` selects the queue from which the worker takes its calls.
+    fn spawn(&mut self, name: &str, cores: CpuSet, queue: fn(&Shared) -> &Queue) -> io::Result<()> {
         let shared = Arc::clone(&self.shared);
         let builder = thread::Builder::new().name(name.to_owned());
         let thread = builder.stack_size(FILE_THREAD_STACK_BYTES).spawn(move || {
-            unpin();
+            // A new thread inherits the shard's affinity. If the kernel refuses another, that costs only latency.
+            let _ = sched_setaffinity(None, &cores);
             while let Some(call) = queue(&shared).take() {
                 shared.outcomes.push(call());
                 // Wake the shard. Nothing reads or resets the eventfd, but its 64-bit counter does not overflow in

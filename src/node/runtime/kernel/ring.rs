@@ -97,8 +97,11 @@ impl Ring {
     }
 
     /// Prepares the ring for file operations. Starts worker threads if the ring uses epoll, or if files go through the
-    /// page cache.
+    /// page cache. Must be called before the first file operation.
     pub(crate) fn with_files(mut self, options: &FileOptions) -> io::Result<Self> {
+        if let (Backend::Uring(uring), Some(cores)) = (&self.backend, &options.worker_cores) {
+            uring.place_workers(cores);
+        }
         if !self.is_uring() || options.access == FileAccess::Buffered {
             let wake_fd = self.files.insert(FileThreads::start(options)?).wake_fd();
             match &mut self.backend {

@@ -56,7 +56,7 @@ impl Kind {
             access: self.access,
             writes_max: 2,
             directory_lock: kept.map(Arc::new),
-            unpin: || (),
+            worker_cores: None,
         };
         ring.with_files(&options).unwrap()
     }

@@ -92,6 +92,29 @@ impl Uring {
         })
     }
 
+    /// Makes the kernel start its worker threads on `cores`. They run the operations that would block, such as fsync,
+    /// and otherwise inherit the affinity of the shard. All rings of a thread share their workers, so this also applies
+    /// to the rings of glommio.
+    ///
+    /// `cores` must not include the core that the shard is pinned to. Since Linux 6.2, a worker would then use only
+    /// that core, because the kernel intersects the mask with the affinity that the worker has inherited.
+    pub(super) fn place_workers(&self, cores: &[usize]) {
+        assert!(!cores.is_empty(), "workers need a core");
+        // SAFETY: the mask is an array of integers, in which all bits zero means no core.
+        let mut mask: libc::cpu_set_t = unsafe { mem::zeroed() };
+        for core in cores
+            .iter()
+            .filter(|it| **it < 8 * size_of::<libc::cpu_set_t>())
+        {
+            // SAFETY: the filter keeps the bit inside the mask.
+            unsafe { libc::CPU_SET(*core, &mut mask) };
+        }
+        // An old kernel or a sandbox may refuse. The workers then stay on the shard's core, which costs only latency.
+        if let Err(error) = self.io_uring.submitter().register_iowq_aff(&mask) {
+            tracing::debug!(%error, "the workers of io_uring stay on the core of their shard");
+        }
+    }
+
     /// Registers an eventfd, so that each write to it wakes a blocked `enter`.
     pub(super) fn wake_on(&mut self, wake_fd: &OwnedFd) -> io::Result<()> {
         self.wake_fd = Some(wake_fd.try_clone()?);

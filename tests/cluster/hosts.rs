@@ -141,6 +141,50 @@ fn all_helpers_and_the_workers_of_both_drivers_stay_off_the_core_of_the_shard() 
     }
 }
 
+/// Raises the limit one by one, so that each thread of a start is refused once, including the workers of io_uring.
+#[test]
+fn a_limit_of_threads_is_named_and_not_blamed_on_the_disk() {
+    if !is_root() {
+        return skip("root", "becoming another user takes root");
+    }
+    let cluster = Cluster::blank(0);
+    fs::set_permissions(cluster.directory(), Permissions::from_mode(0o755)).expect("it is ours");
+    // The limit counts all threads of a user, so take a user that runs nothing else.
+    let user = 1_000_000 + std::process::id();
+    let has_started = (1..=64).any(|limit| {
+        let mut node = cluster.stranger(&format!("n{limit}"));
+        node.set_cores("anywhere:2");
+        let owner = Command::new("chown")
+            .args(["-R", &user.to_string(), text(node.data())])
+            .status();
+        assert!(owner.expect("it is installed").success());
+        let wrapper =
+            format!("prlimit --nproc={limit} setpriv --reuid {user} --regid {user} --clear-groups");
+        node.start_through(wrapper.split(' ').map(str::to_owned).collect());
+        node.spawn();
+        let has_started = eventually("a start or an exit", || match node.is_running() {
+            true => node.status().map(|_| true),
+            false => Ok(false),
+        });
+        let exit = if has_started {
+            node.stop()
+        } else {
+            node.wait()
+        };
+        let log = node.log();
+        assert!(
+            !log.contains("M201") && !log.contains("panicked"),
+            "{limit}: {log}"
+        );
+        assert!(
+            exit.success() || (exit.code() == Some(3) && log.contains("M105")),
+            "{limit}: {log}"
+        );
+        exit.success()
+    });
+    assert!(has_started);
+}
+
 #[test]
 fn a_node_of_several_shards_has_one_port_locks_little_and_outlives_a_hangup() {
     let cluster = Cluster::blank(0);

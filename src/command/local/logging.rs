@@ -5,6 +5,8 @@
 //! text.
 
 use crate::terminal::Globals;
+use margay_engine::codes::{Code, Failure};
+use margay_node::runtime::catch_panic_silently;
 use margay_node::runtime::host::{diagnosis, systemd};
 use std::fmt;
 use std::io::{self, IsTerminal, Write};
@@ -18,8 +20,17 @@ use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::util::SubscriberInitExt;
 
 /// Starts writing the log to standard error. Dropping the returned guard flushes the remaining lines.
-pub(crate) fn start(globals: &Globals) -> WorkerGuard {
-    let (writer, guard) = tracing_appender::non_blocking(RecordingStderr);
+///
+/// # Errors
+/// Fails if the thread that writes the log cannot be started.
+pub(crate) fn start(globals: &Globals) -> Result<WorkerGuard, Failure> {
+    let started = catch_panic_silently(|| tracing_appender::non_blocking(RecordingStderr));
+    let (writer, guard) = started.map_err(|reason| {
+        Failure::new(Code::KernelRefused)
+            .with("call", "start the thread that writes the log")
+            .with("reason", reason)
+            .remedy("raise the limit of threads: TasksMax=, ulimit -u, or a container's pids limit")
+    })?;
     let subscriber = tracing_subscriber::fmt()
         .with_writer(writer)
         .with_max_level(level(globals))
@@ -41,7 +52,7 @@ pub(crate) fn start(globals: &Globals) -> WorkerGuard {
     } else {
         subscriber.finish().with(target_filter).init();
     }
-    guard
+    Ok(guard)
 }
 
 /// A writer to standard error that also keeps the most recent lines in memory, for `margay debug bundle`.

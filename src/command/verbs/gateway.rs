@@ -149,7 +149,7 @@ impl Gateway {
         let should_stop = door::block_stop_signals()?;
         let address = self.admission.check_listen_address(self.listen)?;
         let (listener, address) = door::bind(address, "--listen", "another gateway")?;
-        let _log_guard = logging::start(globals);
+        let _log_guard = logging::start(globals)?;
         let tls = self
             .admission
             .watched_certificates(vec![address.to_string()])?;

@@ -62,7 +62,7 @@ impl Etcd {
         self.options.retention()?;
         let [mut listeners, for_metrics] = self.options.bind()?;
         let (listener, address) = listeners.remove(0);
-        let _log_guard = logging::start(globals);
+        let _log_guard = logging::start(globals)?;
         warn_of_etcd_variables();
         let tls = self.options.admission.watched_certificates(
             self.options

@@ -93,7 +93,7 @@ impl Run {
         let signals = Signals::block_for_node().map_err(runtime_failure)?;
         let layers = self.settings.layers(globals);
         let mut config = settings::resolve(console, &layers)?;
-        let _log_guard = logging::start(globals);
+        let _log_guard = logging::start(globals)?;
         let setting_line = |it: &Setting| Some(format!("{} = {}\n", it.key, layers.get(it.key)?.0));
         diagnosis::record_settings(SETTINGS.into_iter().filter_map(setting_line).collect());
         let services = Services::plan(&config)?;

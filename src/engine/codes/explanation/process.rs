@@ -60,9 +60,10 @@ pub(super) const KERNEL_REFUSED: Explanation = Explanation {
               The details of the message name the request and the kernel's error.",
     danger: "The node does not start, or stops. Its groups go on if they have a majority elsewhere.",
     done: "The node stopped all shards. Everything that was acknowledged is durable.",
-    remedy: "The error tells which limit was reached. EAGAIN for a thread: the number of processes (TasksMax= or \
-             `ulimit -u`). ENOMEM: locked memory (LimitMEMLOCK=) or the memory of a control group. EMFILE: open files \
-             (LimitNOFILE=). Raise it and start again.",
+    remedy: "The error tells which limit was reached. EAGAIN for a thread, or no worker thread for file I/O: the \
+             number of processes (TasksMax=, `ulimit -u` or a container's pids limit). ENOMEM: locked memory \
+             (LimitMEMLOCK=) or the memory of a control group. EMFILE: open files (LimitNOFILE=). Raise it and start \
+             again.",
     avoid: "Do not restart in a tight loop: the limit will still be there a second later.",
     concerns: &["LimitMEMLOCK=", "LimitNOFILE=", "TasksMax=", "margay run"],
 };

@@ -19,7 +19,7 @@ use crate::runtime::cold::io::ColdIo;
 use crate::runtime::core_trait::Core;
 use crate::runtime::error::RuntimeError;
 use crate::runtime::host::helper_cores::HelperCores;
-use crate::runtime::host::placement::ShardPlacement;
+use crate::runtime::host::placement::{ShardPlacement, allowed_cores, cpu_set};
 use crate::runtime::host::resource_limits;
 use crate::runtime::host::signal::Signals;
 use crate::runtime::kernel::buffers::ReceiveBufferSizes;
@@ -345,12 +345,14 @@ impl<C: Core + 'static> ShardLaunch<C> {
     }
 
     fn file_options(&self) -> FileOptions {
+        let cores = self.helper_cores.for_files().map(<[usize]>::to_vec);
         FileOptions {
             access: self.config.access,
             // A log may have one additional write in flight, which only records that its earlier writes are durable.
             writes_max: self.config.writes_in_flight + 1,
             directory_lock: self.config.directory_lock.clone(),
-            worker_cores: self.helper_cores.for_files().map(<[usize]>::to_vec),
+            thread_cores: cpu_set(&cores.clone().unwrap_or_else(allowed_cores)),
+            uring_worker_cores: cores,
         }
     }
 

@@ -11,6 +11,7 @@ use crate::runtime::host::resource_limits::raise_limits;
 use crate::runtime::limits::{
     EXECUTOR_IO_MEMORY_BYTES, EXECUTOR_LOCKABLE_BYTES, EXECUTOR_PREEMPT_TIME, EXECUTOR_RING_ENTRIES,
 };
+use crate::runtime::silent_panic::catch_panic_silently;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use glommio::{LocalExecutor, LocalExecutorBuilder, Placement};
@@ -64,10 +65,16 @@ fn executor(has_uring: bool, shard_count: usize) -> Result<LocalExecutor, String
             .preempt_timer(EXECUTOR_PREEMPT_TIME)
             .make()
     };
-    // glommio panics if the kernel refuses to create its first io_uring instance. That can happen despite the check
-    // above, because other processes of the same user may have used up the limit on locked memory.
-    let made = std::panic::catch_unwind(make).ok().and_then(Result::ok);
-    made.ok_or_else(|| {
-        "the kernel refused its rings; other processes may have used up `ulimit -l`".to_owned()
-    })
+    // glommio panics if it cannot start its thread, or if the kernel refuses to create its first io_uring instance. The
+    // latter can happen despite the check above, because other processes of the same user may have used up the limit on
+    // locked memory.
+    match catch_panic_silently(make) {
+        Ok(Ok(executor)) => Ok(executor),
+        Err(message) if message.contains("spawn thread") => {
+            Err("it needs a thread, and the limit of threads is reached".to_owned())
+        }
+        Ok(Err(_)) | Err(_) => Err(
+            "the kernel refused its rings; other processes may have used up `ulimit -l`".to_owned(),
+        ),
+    }
 }

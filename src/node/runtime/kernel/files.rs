@@ -16,7 +16,6 @@
 //!   has opened in the meantime.
 
 use super::operation::{DIRECTORY_MODE, FILE_MODE, Operation, OperationOutput, Outcome};
-use crate::runtime::host::placement::{allowed_cores, cpu_set};
 use crate::runtime::limits::{COLD_FILE_THREADS, FILE_THREAD_STACK_BYTES};
 use crate::runtime::slots::Key;
 use crossbeam::queue::SegQueue;
@@ -43,9 +42,10 @@ pub(crate) struct FileOptions {
     pub(crate) writes_max: usize,
     /// The descriptor that holds the lock on the data directory.
     pub(crate) directory_lock: Option<Arc<OwnedFd>>,
-    /// The cores for the worker threads, and for those of io_uring. With `None`, the worker threads may use all cores
-    /// of the process, and those of io_uring stay on the shard's core.
-    pub(crate) worker_cores: Option<Vec<usize>>,
+    /// The cores for the worker threads of this module.
+    pub(crate) thread_cores: CpuSet,
+    /// The cores for the kernel's workers of io_uring. With `None`, those workers stay on the shard's core.
+    pub(crate) uring_worker_cores: Option<Vec<usize>>,
 }
 
 /// The worker threads of one shard.
@@ -86,12 +86,11 @@ impl FileThreads {
             // belongs to the other's write.
             FileAccess::Buffered => 1,
         };
-        let cores = cpu_set(&options.worker_cores.clone().unwrap_or_else(allowed_cores));
         for _ in 0..writer_count {
-            this.spawn("log-writer", cores, |it| &it.durable)?;
+            this.spawn("log-writer", options.thread_cores, |it| &it.durable)?;
         }
         for _ in 0..COLD_FILE_THREADS {
-            this.spawn("files", cores, |it| &it.cold)?;
+            this.spawn("files", options.thread_cores, |it| &it.cold)?;
         }
         Ok(this)
     }

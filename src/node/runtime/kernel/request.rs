@@ -23,6 +23,8 @@ pub(super) struct StartedOperation {
     pub(super) scratch: Option<Box<Scratch>>,
     /// The number of times that the operation was resubmitted after `EAGAIN` or `EINTR`.
     pub(super) retries: u8,
+    /// Whether `Ring::cancel` was called for the operation.
+    pub(super) is_cancel_requested: bool,
 }
 
 impl StartedOperation {
@@ -32,6 +34,7 @@ impl StartedOperation {
             operation,
             scratch: None,
             retries: 0,
+            is_cancel_requested: false,
         }
     }
 }

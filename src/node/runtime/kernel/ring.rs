@@ -99,7 +99,7 @@ impl Ring {
     /// Prepares the ring for file operations. Starts worker threads if the ring uses epoll, or if files go through the
     /// page cache. Must be called before the first file operation.
     pub(crate) fn with_files(mut self, options: &FileOptions) -> io::Result<Self> {
-        if let (Backend::Uring(uring), Some(cores)) = (&self.backend, &options.worker_cores) {
+        if let (Backend::Uring(uring), Some(cores)) = (&self.backend, &options.uring_worker_cores) {
             uring.place_workers(cores);
         }
         if !self.is_uring() || options.access == FileAccess::Buffered {
@@ -184,6 +184,9 @@ impl Ring {
 
     /// Requests the cancellation of an operation. The operation still delivers its last completion.
     pub(crate) fn cancel(&mut self, operation: Key) {
+        if let Some(started) = self.started.find_mut(operation) {
+            started.is_cancel_requested = true;
+        }
         self.start(Purpose::Detached, Operation::Cancel { operation });
     }
 

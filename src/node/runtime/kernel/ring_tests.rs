@@ -56,7 +56,8 @@ impl Kind {
             access: self.access,
             writes_max: 2,
             directory_lock: kept.map(Arc::new),
-            worker_cores: None,
+            thread_cores: rustix::thread::sched_getaffinity(None).unwrap(),
+            uring_worker_cores: None,
         };
         ring.with_files(&options).unwrap()
     }

@@ -43,6 +43,8 @@ pub(super) struct Uring {
     file_operations: usize,
     /// The eventfd that worker threads signal when they have finished a file operation. `None` without such threads.
     wake_fd: Option<OwnedFd>,
+    /// Whether the kernel has dropped an operation because it could not start a worker thread. `enter` then fails.
+    lacks_worker: bool,
 }
 
 impl Uring {
@@ -89,6 +91,7 @@ impl Uring {
             unqueued: VecDeque::new(),
             buffers,
             file_operations: 0,
+            lacks_worker: false,
         })
     }
 
@@ -175,6 +178,12 @@ impl Uring {
     /// Submits the queued requests, and lets the kernel post completions. With `Wait::Block`, waits for a completion,
     /// unless the system call returns early with a temporary error.
     pub(super) fn enter(&mut self, wait: Wait) -> io::Result<()> {
+        if self.lacks_worker {
+            return Err(io::Error::other(
+                "the kernel cannot start a worker thread for file I/O; the limit of threads is probably reached \
+                 (TasksMax=, ulimit -u, or a container's pids limit)",
+            ));
+        }
         loop {
             self.fill_submissions();
             let is_all_queued = self.unqueued.is_empty();
@@ -218,8 +227,8 @@ impl Uring {
         !self.io_uring.completion().is_empty()
     }
 
-    /// Takes the next result from the completion queue. Skips the completions of `wake_fd`, and failures that cause a
-    /// retry. `in_flight` holds the operations in flight.
+    /// Takes the next result from the completion queue. Skips the completions of `wake_fd`, failures that cause a
+    /// retry, and operations that got no worker thread. `in_flight` holds the operations in flight.
     pub(super) fn next_outcome(
         &mut self,
         in_flight: &mut Slots<StartedOperation>,
@@ -238,6 +247,12 @@ impl Uring {
                 .find_mut(key)
                 .expect("the kernel completes what was started");
             if self.retry_if_transient(key, started, entry.result()) {
+                continue;
+            }
+            if has_got_no_worker(started, entry.result()) {
+                // The shard would take this result for a failure of its disk. So the operation never completes, and
+                // the next call of `enter` ends the event loop with the real cause.
+                self.lacks_worker = true;
                 continue;
             }
             self.file_operations -= usize::from(started.operation.is_file_operation());
@@ -341,6 +356,14 @@ impl Uring {
     }
 }
 
+/// Returns whether `result` means that the kernel has dropped the operation because it could not start a worker thread
+/// (`create_worker_cont` in `io_uring/io-wq.c`). The only sign is an `ECANCELED` that the shard has not asked for.
+fn has_got_no_worker(started: &StartedOperation, result: i32) -> bool {
+    result == -libc::ECANCELED
+        && started.operation.is_file_operation()
+        && !started.is_cancel_requested
+}
+
 /// Returns whether an error of `io_uring_enter` is temporary, so that the call can be retried after taking the
 /// available completions.
 fn is_transient(error: &io::Error) -> bool {
@@ -418,6 +441,15 @@ mod tests {
             ring.enter(Wait::Block).unwrap();
         }
         assert_eq!(is_iowait(&ring), !supports_no_iowait);
+    }
+
+    #[test]
+    fn only_an_unrequested_cancellation_of_a_file_operation_means_that_a_worker_is_missing() {
+        let mut sync = StartedOperation::new(Purpose::Detached, Operation::Sync { file: null() });
+        assert!(has_got_no_worker(&sync, -libc::ECANCELED));
+        assert!(!has_got_no_worker(&sync, -libc::EIO));
+        sync.is_cancel_requested = true;
+        assert!(!has_got_no_worker(&sync, -libc::ECANCELED));
     }
 
     /// Only the first failed sync reports lost data. A retry could succeed, and hide the loss.

@@ -53,6 +53,8 @@ pub(super) struct Epoll {
     timers: Timers,
     outcomes: VecDeque<Outcome>,
     pub(super) buffers: EpollBuffers,
+    #[cfg(test)]
+    attempt_count: usize,
 }
 
 impl Epoll {
@@ -68,6 +70,8 @@ impl Epoll {
             timers: Timers::new()?,
             outcomes: VecDeque::new(),
             buffers: EpollBuffers::new(sizes),
+            #[cfg(test)]
+            attempt_count: 0,
         };
         this.wake_on(&this.timers.timer_fd)?;
         Ok(this)
@@ -101,9 +105,7 @@ impl Epoll {
         if self.buffers.free_count() >= self.events.capacity() {
             self.poll(wait)?;
         }
-        while let Some(key) = self.ready.pop_front() {
-            self.attempt(key, operation_of(started, key));
-        }
+        self.attempt_ready(started);
         // Report expired timers after the sockets. A process that was suspended then handles the waiting messages of
         // other nodes before it checks its timeouts.
         while let Some(key) = self.timers.take_expired() {
@@ -172,6 +174,23 @@ impl Epoll {
         Ok(())
     }
 
+    /// Attempts the operations in `ready`. One new connection makes all accepts of its listening socket ready. So when
+    /// an accept finds no connection, the others are left waiting without an attempt.
+    fn attempt_ready(&mut self, started: &Slots<StartedOperation>) {
+        let mut empty_listener = None;
+        while let Some(key) = self.ready.pop_front() {
+            let operation = operation_of(started, key);
+            if let Operation::Accept { listener } = operation {
+                let number = Some(fd_number(listener));
+                if number != empty_listener && !self.attempt(key, operation) {
+                    empty_listener = number;
+                }
+            } else {
+                self.attempt(key, operation);
+            }
+        }
+    }
+
     /// Makes the operation's system call without blocking, and queues the outcome if there is one. Returns whether the
     /// operation has ended.
     #[expect(
@@ -179,6 +198,10 @@ impl Epoll {
         reason = "the others wait for no descriptor"
     )]
     fn attempt(&mut self, key: Key, operation: &Operation) -> bool {
+        #[cfg(test)]
+        {
+            self.attempt_count += 1;
+        }
         let final_outcome = |count| Outcome::last(key, Ok(count));
         let result = match operation {
             Operation::Receive { socket } => self.receive(key, socket),
@@ -414,5 +437,30 @@ impl Timers {
             self.armed_deadline_ns = deadline_ns;
         }
         Ok(!left.is_zero())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::operation::Purpose;
+    use super::super::ring::tests::SIZES;
+    use super::*;
+    use std::net::{TcpListener, TcpStream};
+    use std::rc::Rc;
+
+    #[test]
+    fn one_connection_does_not_attempt_all_accepts() {
+        let port = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = port.local_addr().unwrap();
+        let (mut epoll, mut started) = (Epoll::new(SIZES).unwrap(), Slots::new());
+        for listener in std::iter::repeat_n(Rc::new(port.into()), 32) {
+            let accept = StartedOperation::new(Purpose::Accept, Operation::Accept { listener });
+            epoll.submit(started.insert(accept));
+        }
+        epoll.enter(&started, Wait::Poll).unwrap();
+        epoll.attempt_count = 0;
+        let _client = TcpStream::connect(address).unwrap();
+        epoll.enter(&started, Wait::Block).unwrap();
+        assert_eq!((epoll.outcomes.len(), epoll.attempt_count), (1, 2));
     }
 }

@@ -20,6 +20,7 @@
 //! | M200..M259 | the log, the replicas and the memory of a running node, and events in the cluster |
 //! | M260..M266 | mostly the door (Margay's etcd proxy) and the gateway (its JSON proxy) |
 //! | M270..M279 | certificates and roles |
+//! | M280..M289 | the configuration, continued |
 //! | M300..M379 | the cluster as a whole |
 //! | M400..M419 | connections of a running node |
 //!
@@ -407,6 +408,9 @@ codes! {
     TlsRefused = 278, Refused, "TLS was refused";
     /// The organisational unit (`OU`) in the certificates of the nodes names another cluster.
     CertificateOfOtherCluster = 279, Done, "the certificates are for another cluster";
+
+    /// The configuration file has another value for a setting than the profile, so the profile's value has no effect.
+    ProfileOverridden = 280, Done, "the file overrides the profile";
 
     /// A group has no leader, although a quorum of its voters answers. Either an election is in progress, or the voters
     /// cannot reach each other.

@@ -253,3 +253,38 @@ fn a_project_takes_margay_from_a_commit_or_from_a_folder() {
         assert_eq!(read("c/Cargo.toml").matches(", rev = ").count(), 4);
     }
 }
+
+#[test]
+fn the_tuning_unit_waits_for_the_network_and_has_the_environment_of_the_node() {
+    let variables = [("MARGAY_SHARDS_CORES", "2-5")];
+    let [node, tuning] = [&[][..], &["--tune"]]
+        .map(|it| margay_with(&[&["generate", "systemd"], it].concat(), &variables));
+    let lines = node.succeeds().lines();
+    let mut lines = Vec::from_iter(lines.filter(|it| it.starts_with("Environment=")));
+    assert!(lines.contains(&"Environment=MARGAY_SHARDS_CORES=2-5"));
+    lines.extend(["Wants=network-online.target", "After=network-online.target"]);
+    demand_lines(tuning.succeeds(), &lines);
+}
+
+#[test]
+fn a_unit_passes_the_profiles_of_the_variable_with_absolute_paths() {
+    let (folder, _) = file("extends = 'site.toml'");
+    std::fs::write(folder.path().join("site.toml"), "").expect("it is ours");
+    let generated = Command::new(env!("CARGO_BIN_EXE_margay"))
+        .args([
+            "generate", "systemd", "--binary", "/opt/m", "--data", "/srv/a",
+        ])
+        .env_clear()
+        .env("MARGAY_PROFILE", "nvme,margay.toml")
+        .current_dir(&folder)
+        .output()
+        .expect("it was built");
+    let folder = text(folder.path());
+    demand_lines(
+        &String::from_utf8_lossy(&generated.stdout),
+        &[
+            &format!("ExecStart=/opt/m run --profile nvme,{folder}/margay.toml --data /srv/a"),
+            &format!("RequiresMountsFor=/srv/a /opt/m {folder}/site.toml {folder}/margay.toml"),
+        ],
+    );
+}

@@ -1,7 +1,7 @@
 //! Profiles, `check host` and `check disk`. Expectations here hold on every host, or on none.
 
 use super::settings::file;
-use super::{Run, margay, text};
+use super::{Run, margay, margay_with, text};
 use serde_json::Value;
 use std::fs;
 
@@ -110,4 +110,121 @@ fn a_check_of_the_disk_leaves_the_directory_as_it_was() {
     margay(&["check", "disk", "--data", text(&missing)]).fails_with(3, &["does not exist"]);
     assert_eq!(fs::read_to_string(own).unwrap(), "mine");
     assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1);
+}
+
+/// Returns the line of `config show --sources` for `key`, with single spaces.
+fn shown(run: &Run, key: &str) -> String {
+    let line = run.succeeds().lines().find(|it| it.starts_with(key));
+    Vec::from_iter(line.expect("it is listed").split_whitespace()).join(" ")
+}
+
+#[test]
+fn profiles_are_combined_by_the_flag_the_variable_and_extends() {
+    let (_folder, path) = file("extends = 'nvme,wan'");
+    let show = ["config", "show", "--sources"];
+    for (flag, variable, source) in [
+        (&["--profile", "nvme,wan"][..], "unknown", "flag --profile"),
+        (&["--profile", text(&path)], "", "flag --profile"),
+        (&[], "nvme,wan", "env MARGAY_PROFILE"),
+    ] {
+        let run = margay_with(&[&show, flag].concat(), &[("MARGAY_PROFILE", variable)]);
+        assert!(
+            shown(&run, "log.spares").contains(" profile nvme:"),
+            "{run:?}"
+        );
+        assert!(
+            shown(&run, "election.least_ms").contains(" profile wan:"),
+            "{run:?}"
+        );
+        assert!(shown(&run, "the profile").ends_with(source), "{run:?}");
+    }
+    let empty = margay_with(&show, &[("MARGAY_PROFILE", "")]);
+    assert_eq!(empty.succeeds(), margay(&show).succeeds());
+}
+
+#[test]
+fn a_wrong_profile_in_the_variable_is_blamed_on_the_variable() {
+    for verb in [
+        "run",
+        "check host",
+        "check disk",
+        "config show",
+        "generate systemd",
+    ] {
+        let words = Vec::from_iter(verb.split(' ').chain(["--data", "/nowhere"]));
+        let run = margay_with(&words, &[("MARGAY_PROFILE", "nvme,wam")]);
+        run.fails_with(3, &["M124", "env MARGAY_PROFILE", "did you mean `wan`?"]);
+    }
+}
+
+#[test]
+fn built_in_profiles_are_listed_and_printed() {
+    let list = margay(&["config", "profile"]);
+    assert!(
+        list.succeeds().lines().any(|it| it == "low-latency"),
+        "{list:?}"
+    );
+    let wan = margay(&["config", "profile", "wan"]);
+    assert_eq!(
+        wan.succeeds(),
+        include_str!("../../tuning/profiles/wan.toml")
+    );
+    margay(&["config", "profile", "wam"]).fails_with(3, &["did you mean `wan`?"]);
+    margay(&["config", "profile", "nvme,wan"]).fails_with(2, &["--flat"]);
+    margay(&["config", "profile", "--flat"]).fails_with(2, &[]);
+}
+
+#[test]
+fn a_flat_profile_works_without_the_files_that_it_was_made_from() {
+    let (folder, path) = file("extends = 'site.toml'\nnode.log.spares = 5");
+    fs::write(folder.path().join("site.toml"), "extends = 'nvme'").unwrap();
+    let list = format!("{},wan", text(&path));
+    let before = margay(&["config", "show", "--profile", &list]);
+    let variables = [("MARGAY_PROFILE", "cloud"), ("MARGAY_LOG_SPARES", "9")];
+    let flat = margay_with(&["config", "profile", &list, "--flat"], &variables);
+    drop(folder);
+    assert!(
+        flat.succeeds()
+            .starts_with("extends = \"base\"\n\n[node]\n"),
+        "{flat:?}"
+    );
+    let (_folder, path) = file(&flat.stdout);
+    let after = margay(&["config", "show", "--profile", text(&path)]);
+    assert_eq!(after.succeeds(), before.succeeds());
+    for wrong in ["node.log.spares = 1", "node.log.spare = 3"] {
+        let (_folder, path) = file(wrong);
+        margay(&["config", "profile", text(&path), "--flat"]).fails_with(3, &["margay.toml:1"]);
+    }
+}
+
+#[test]
+fn a_file_that_overrides_the_profile_with_another_value_is_named() {
+    let (_folder, profile) = file("[node]\nlog.spares = 8\nlog.segment_bytes = '1GiB'");
+    let check = |toml: &str, options: &[&str]| {
+        let (_folder, path) = file(&format!("data = '/srv/a'\n{toml}"));
+        let words = [
+            "check",
+            "config",
+            "--profile",
+            text(&profile),
+            "-c",
+            text(&path),
+        ];
+        let run = margay(&[&words, options].concat());
+        run.succeeds();
+        run.stderr
+            .replace(text(&path), "FILE")
+            .replace(text(&profile), "PROFILE")
+    };
+    let warning = check("log.spares = 3", &[]);
+    let expected = "M280 `log.spares` = 8 of profile PROFILE:2 has no effect: file FILE:2 sets 3";
+    assert!(warning.contains(expected), "{warning}");
+    assert_eq!(check("log.spares = 3", &["--set", "log.spares=8"]), "");
+    for toml in [
+        "log.spares = 8",
+        "log.segment_bytes = '1024MiB'",
+        "disk.iops = 100",
+    ] {
+        assert_eq!(check(toml, &[]), "", "{toml}");
+    }
 }

@@ -4,7 +4,7 @@
 use crate::terminal::{Console, Globals};
 use clap::Args;
 use margay_engine::codes::{Code, Failure};
-use margay_node::config::{Config, Layers, SETTINGS};
+use margay_node::config::{Config, Layers, Profile, SETTINGS};
 
 /// Options that give settings: those of a server, and of whoever looks at what a server would be told.
 #[derive(Args, Clone, Debug)]
@@ -13,7 +13,7 @@ pub(crate) struct SettingOptions {
     #[arg(long, value_name = "DIR")]
     pub(crate) data: Option<String>,
 
-    /// vm, cloud, nvme, low-latency, throughput, another name, or a file
+    /// A name, a file, or a list such as nvme,wan [env: MARGAY_PROFILE]
     #[arg(long, value_name = "NAME|FILE")]
     pub(crate) profile: Option<String>,
 
@@ -29,7 +29,13 @@ pub(crate) struct SettingOptions {
 impl SettingOptions {
     /// Returns the settings of all sources, including these options. Errors in a source are recorded in the result.
     pub(crate) fn layers(&self, globals: &Globals) -> Layers {
-        let mut layers = base_layers(globals, self.profile.as_deref());
+        let mut layers = Layers::new();
+        match (&self.profile, std::env::var_os(Profile::VARIABLE)) {
+            (Some(name), _) => layers.add_profile(name),
+            (None, Some(value)) => layers.add_profile_variable(&value),
+            (None, None) => {}
+        }
+        add_file_and_environment(&mut layers, globals);
         for assignment in &self.set {
             layers.add_assignment(assignment);
         }
@@ -45,18 +51,19 @@ impl SettingOptions {
     }
 }
 
-/// Returns the settings from the defaults, the profile, the configuration file and the environment. Options such as
-/// `--set` and `--data` are not included.
-pub(crate) fn base_layers(globals: &Globals, profile: Option<&str>) -> Layers {
+/// Returns the settings from the defaults, the configuration file and the environment, for a subcommand that takes no
+/// profile. Options such as `--set` and `--data` are not included.
+pub(crate) fn base_layers(globals: &Globals) -> Layers {
     let mut layers = Layers::new();
-    if let Some(profile) = profile {
-        layers.add_profile(profile);
-    }
+    add_file_and_environment(&mut layers, globals);
+    layers
+}
+
+fn add_file_and_environment(layers: &mut Layers, globals: &Globals) {
     if let Some(path) = &globals.config {
         layers.add_file(path);
     }
     layers.add_environment(std::env::vars_os());
-    layers
 }
 
 /// Builds the configuration from the layers. With `-v`, prints each value and its source.
@@ -72,10 +79,11 @@ pub(crate) fn resolve(console: &Console, layers: &Layers) -> Result<Config, Fail
     Ok(Config::new(layers)?)
 }
 
-/// Returns warnings about three kinds of settings:
+/// Returns warnings about four kinds of settings:
 ///
 /// * A setting in the configuration file that an environment variable overrides. This is easy to miss when editing the
 ///   file of a service.
+/// * A setting of the profile that the configuration file overrides, which can undo a tuned value.
 /// * A certificate that is not used, because TLS is off.
 /// * A value that is probably a mistake.
 pub(crate) fn warnings(layers: &Layers) -> impl Iterator<Item = (Code, String)> {
@@ -97,8 +105,17 @@ pub(crate) fn warnings(layers: &Layers) -> impl Iterator<Item = (Code, String)> 
         );
         Some((Code::FileOverridden, text))
     });
+    let profile_overridden = SETTINGS.iter().filter_map(|setting| {
+        let found = layers.profile_override(setting.key)?;
+        let text = format!(
+            "`{}` = {} of {} has no effect: {} sets {}",
+            setting.key, found.profile_value, found.profile, found.file, found.file_value
+        );
+        Some((Code::ProfileOverridden, text))
+    });
     let mistakes = super::likely_mistakes::likely_mistakes(layers).into_iter();
     overridden
+        .chain(profile_overridden)
         .chain(unused_cert)
         .chain(mistakes.map(|it| (Code::DoubtfulValue, it)))
 }

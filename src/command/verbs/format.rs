@@ -42,7 +42,7 @@ struct Report {
 
 impl Format {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
-        let mut layers = settings::base_layers(globals, None);
+        let mut layers = settings::base_layers(globals);
         if let Some(data) = &self.data {
             layers.add_flag("data", data.clone(), "--data");
         }

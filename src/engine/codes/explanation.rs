@@ -81,6 +81,7 @@ impl Code {
             Self::FileMalformed => &configuration::FILE_MALFORMED,
             Self::UnknownSetting => &configuration::UNKNOWN_SETTING,
             Self::ValueRefused => &configuration::VALUE_REFUSED,
+            Self::ProfileOverridden => &configuration::PROFILE_OVERRIDDEN,
             Self::UnknownProfile => &configuration::UNKNOWN_PROFILE,
             Self::ValueMissing => &configuration::VALUE_MISSING,
             Self::UnknownMachine => &configuration::UNKNOWN_MACHINE,

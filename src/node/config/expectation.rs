@@ -74,7 +74,7 @@ impl Expectation {
             let read = match key.splitn(3, '.').nth(2) {
                 None => Err("it must be a table with `is`, `at_least` or `at_most`".to_owned()),
                 Some("why") => {
-                    why = Some(text.clone());
+                    why = Some(text.clone()).filter(|it| !it.is_empty());
                     Ok(())
                 }
                 Some("severity") => Severity::parse(text).map(|it| severity = it),
@@ -109,6 +109,12 @@ impl Expectation {
             severity,
             why,
         })
+    }
+
+    /// Returns whether `entries`, the keys of a table `[expects.FACT]`, state a condition.
+    pub(super) fn has_condition(entries: &[(Entry, Source)]) -> bool {
+        let mut names = entries.iter().map(|(it, _)| it.key.splitn(3, '.').nth(2));
+        names.any(|it| matches!(it, Some("is" | "at_least" | "at_most")))
     }
 
     /// Returns whether `value` meets the expectation. Returns `None` if the condition is `AtLeast` or `AtMost`, and

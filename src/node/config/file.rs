@@ -7,6 +7,7 @@ use super::problem::{Problem, Subject};
 use super::source::Source;
 use margay_engine::codes::Code;
 use std::borrow::Cow;
+use std::io;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
@@ -58,6 +59,17 @@ pub(super) fn entries(
     let mut entries = reader.entries;
     entries.retain(|entry| !error_lines.contains(&entry.line));
     entries
+}
+
+/// Returns the problem for a file that could not be read.
+pub(super) fn unreadable_file(name: &str, error: &io::Error) -> Problem {
+    let problem = Problem::new(Code::FileUnreadable, Subject::File(name.to_owned()));
+    if error.kind() == io::ErrorKind::InvalidData {
+        return problem
+            .reason("it is not text in UTF-8")
+            .remedy("save it as UTF-8");
+    }
+    problem.reason(error)
 }
 
 /// Returns an explanation if `line` looks as if it was damaged by copying it from a web page, a chat or a word

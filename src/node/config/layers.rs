@@ -2,9 +2,10 @@
 //! host), the configuration file, the environment and the command line. A later source overrides an earlier one. Each
 //! value is kept with its source, so that an error message can say where the value came from.
 
+use super::Config;
 use super::file::{self, Entry};
 use super::problem::{Problem, Subject};
-use super::profile::{self, Profile};
+use super::profile::Profile;
 use super::setting::{self, SETTINGS, Setting};
 use super::source::Source;
 use margay_engine::codes::Code;
@@ -29,6 +30,22 @@ pub struct Layers {
     values: BTreeMap<&'static str, Vec<SourcedValue>>,
     problems: Vec<Problem>,
     profile: Option<Profile>,
+    /// The environment variable that has named `profile`, if any.
+    profile_variable: Option<Source>,
+}
+
+/// A setting of a profile that has no effect, because the configuration file has a different value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ProfileOverride<'a> {
+    /// The profile's value.
+    pub profile_value: &'a str,
+    /// The location of the profile's value.
+    pub profile: &'a Source,
+    /// The value in the configuration file, which is in effect.
+    pub file_value: &'a str,
+    /// The location of the file's value.
+    pub file: &'a Source,
 }
 
 /// A value from one source.
@@ -51,9 +68,30 @@ impl Layers {
         layers
     }
 
-    /// Adds the settings of a tuning profile. `name` is the name of a built-in profile, or the path of a file.
+    /// Adds the settings of a tuning profile. `name` is the name of a built-in profile, the path of a file, or a list
+    /// of them with commas.
     pub fn add_profile(&mut self, name: &str) {
-        let profile = Profile::read(name, &mut self.problems);
+        self.add_profile_from(name, None);
+    }
+
+    /// Adds the profile that `value` names, which is the value of [`Profile::VARIABLE`]. An empty value names none.
+    pub fn add_profile_variable(&mut self, value: &OsStr) {
+        let source = Source::Variable(Profile::VARIABLE.to_owned());
+        match value.to_str() {
+            Some("") => {}
+            Some(name) => self.add_profile_from(name, Some(source)),
+            None => {
+                let subject = Subject::Profile(value.to_string_lossy().into_owned());
+                let problem = Problem::new(Code::ValueRefused, subject);
+                self.problems
+                    .push(problem.source(source).reason("it is not UTF-8"));
+            }
+        }
+    }
+
+    fn add_profile_from(&mut self, name: &str, variable: Option<Source>) {
+        let profile = Profile::read(name, variable.as_ref(), &mut self.problems);
+        self.profile_variable = variable;
         for (entry, source) in &profile.settings {
             self.add(&entry.key, entry.text.clone(), source.clone());
         }
@@ -65,12 +103,18 @@ impl Layers {
         self.profile.as_ref()
     }
 
+    /// Returns the environment variable that has named the profile, or `None` if no variable has.
+    #[must_use]
+    pub const fn profile_variable(&self) -> Option<&Source> {
+        self.profile_variable.as_ref()
+    }
+
     /// Adds the settings of the configuration file at `path`.
     pub fn add_file(&mut self, path: &Path) {
         let name = path.display().to_string();
         let toml = match fs::read_to_string(path) {
             Ok(toml) => toml,
-            Err(error) => return self.problems.push(profile::unreadable_file(&name, &error)),
+            Err(error) => return self.problems.push(file::unreadable_file(&name, &error)),
         };
         let source_at = |line| Source::File {
             path: name.clone(),
@@ -145,6 +189,38 @@ impl Layers {
         (from_file.text != last.text).then_some((name, &from_file.source))
     }
 
+    /// Detects that the effective value of `key` comes from the configuration file, and differs from the profile's.
+    /// Two spellings of one value, such as `1GiB` and `1024MiB`, do not differ.
+    #[must_use]
+    pub fn profile_override(&self, key: &str) -> Option<ProfileOverride<'_>> {
+        let (key, values) = self.values.get_key_value(key)?;
+        let from_file = values
+            .last()
+            .filter(|it| matches!(it.source, Source::File { .. }))?;
+        let is_of_profile = |it: &&SourcedValue| matches!(it.source, Source::Profile { .. });
+        let from_profile = values.iter().rfind(is_of_profile)?;
+        let is_same = from_file.text == from_profile.text
+            || self
+                .parse_with(key, from_file)
+                .is_some_and(|it| self.parse_with(key, from_profile) == Some(it));
+        (!is_same).then_some(ProfileOverride {
+            profile_value: &from_profile.text,
+            profile: &from_profile.source,
+            file_value: &from_file.text,
+            file: &from_file.source,
+        })
+    }
+
+    /// Returns the configuration that results if `key` has `value`, without its unparsed texts. Returns `None` if that
+    /// configuration is invalid.
+    fn parse_with(&self, key: &'static str, value: &SourcedValue) -> Option<Config> {
+        let mut layers = self.clone();
+        layers.values.insert(key, vec![value.clone()]);
+        let mut config = Config::new(&layers).ok()?;
+        config.tuning.clear();
+        Some(config)
+    }
+
     /// Returns the problems that were found while reading the sources. Invalid values are found later, by
     /// [`Self::value`].
     pub(super) fn problems(&self) -> Vec<Problem> {
@@ -201,7 +277,8 @@ fn unknown_setting(key: &str, source: Source) -> Problem {
     let keys = SETTINGS.map(|setting| setting.key);
     let problem = Problem::unknown_key(key, key, &keys).source(source);
     let remedy = match key.rsplit('.').next().unwrap_or(key) {
-        "profile" => "a profile is named on the command line: --profile NAME".to_owned(),
+        "profile" => "a profile is named on the command line: --profile NAME, or in MARGAY_PROFILE"
+            .to_owned(),
         name @ ("election_timeout" | "dead_after" | "leases") => {
             format!("the cluster stores it, for all nodes: margay config set {name} VALUE")
         }

@@ -15,6 +15,7 @@
 //! Cluster-wide settings, such as `election_timeout`, are not defined here. They are stored in group 0, the Raft group
 //! that holds the cluster's metadata.
 
+mod built_in_profiles;
 mod cores;
 // `endpoint` and `size` are source files of the client crate, and are compiled here too. The server thus parses
 // addresses and sizes exactly as the client does, without depending on that crate.
@@ -24,11 +25,13 @@ mod endpoint;
 mod expectation;
 mod fact;
 mod file;
+mod flat_profile;
 mod io;
 mod layers;
 mod nearest;
 mod problem;
 mod profile;
+mod profile_chain;
 mod security;
 mod services;
 mod setting;
@@ -43,7 +46,7 @@ pub use expectation::{Condition, Expectation, Severity};
 pub use fact::Fact;
 pub use file::pasting_mistake;
 pub use io::{DirectIo, Driver};
-pub use layers::Layers;
+pub use layers::{Layers, ProfileOverride};
 pub use problem::{Problem, Problems, Subject};
 pub use profile::Profile;
 pub use security::{HttpTls, MODE_WARNING, SecurityConfig, SecurityMode};

@@ -2,7 +2,7 @@
 //! such a host should meet. The profiles that come with Margay are embedded in the binary. A profile has these parts:
 //!
 //! ```text
-//!   extends = "nvme"    the profile that this one inherits from; every profile inherits from `base`
+//!   extends = "nvme"    the profiles that this one inherits from, such as "nvme,wan"; all inherit from `base`
 //!   [node]              settings of the node
 //!   [expects.FACT]      an expectation for one property of the host, such as `kernel`
 //!   [proof]             a benchmark for comparing the profile with the default settings
@@ -11,55 +11,23 @@
 //! `margay check host` and `margay check disk` check the expectations. A starting node only parses them, so that it
 //! also runs on a badly tuned host. A profile cannot contain cluster-wide settings.
 
-use super::expectation::Expectation;
+use super::built_in_profiles;
+use super::expectation::{Expectation, Severity};
 use super::fact::Fact;
-use super::file::{self, Entry};
+use super::file::Entry;
 use super::nearest::nearest;
 use super::problem::{Problem, Subject};
+use super::profile_chain::{EXTENDS, ProfileChain, split_list};
 use super::source::Source;
 use margay_engine::codes::Code;
 use std::collections::BTreeMap;
-use std::fs;
-use std::io;
-use std::path::{Path, PathBuf};
-
-/// The name and TOML text of each embedded profile.
-const PROFILES: [(&str, &str); 10] = [
-    (
-        Profile::BASE,
-        include_str!("../../../tuning/profiles/base.toml"),
-    ),
-    (
-        "laptop",
-        include_str!("../../../tuning/profiles/laptop.toml"),
-    ),
-    ("vm", include_str!("../../../tuning/profiles/vm.toml")),
-    ("cloud", include_str!("../../../tuning/profiles/cloud.toml")),
-    ("nvme", include_str!("../../../tuning/profiles/nvme.toml")),
-    (
-        "nvme-consumer",
-        include_str!("../../../tuning/profiles/nvme-consumer.toml"),
-    ),
-    (
-        "low-latency",
-        include_str!("../../../tuning/profiles/low-latency.toml"),
-    ),
-    (
-        "throughput",
-        include_str!("../../../tuning/profiles/throughput.toml"),
-    ),
-    ("dense", include_str!("../../../tuning/profiles/dense.toml")),
-    ("wan", include_str!("../../../tuning/profiles/wan.toml")),
-];
-
-/// The key that names the profile to inherit from.
-const EXTENDS: &str = "extends";
+use std::path::Path;
 
 /// A tuning profile: the settings and expectations for one kind of host, merged with those of the profiles that it
 /// extends.
 #[derive(Clone, Debug, Default)]
 pub struct Profile {
-    /// The profile's name or path, as the user gave it.
+    /// The profile's name or path, or a list of them, as the user gave it.
     pub name: String,
     /// The settings of the node. A later entry overrides an earlier entry with the same key.
     pub(super) settings: Vec<(Entry, Source)>,
@@ -69,31 +37,60 @@ pub struct Profile {
     pub proof_run: Option<String>,
     /// The key `compare` of `[proof]`: which of the benchmark's results to compare, such as `p99`.
     pub proof_compare: Option<String>,
+    /// The inherited expectations that were turned off, each with the severity `Off`. An entry is used only while
+    /// `expects` lacks its fact.
+    cancelled: BTreeMap<Fact, Expectation>,
+    files: Vec<String>,
 }
 
 impl Profile {
     /// The name of the profile that all others inherit from. It contains no settings, only the expectations that apply
     /// to every host.
-    pub const BASE: &str = "base";
+    pub const BASE: &str = built_in_profiles::BASE;
+
+    /// The environment variable that names the profile if `--profile` does not.
+    pub const VARIABLE: &str = "MARGAY_PROFILE";
+
+    /// Returns the names of the embedded profiles.
+    pub fn built_in_names() -> impl Iterator<Item = &'static str> {
+        built_in_profiles::names()
+    }
+
+    /// Returns the TOML text of the embedded profile `name`, if there is one.
+    #[must_use]
+    pub fn built_in_text(name: &str) -> Option<&'static str> {
+        built_in_profiles::text(name)
+    }
 
     /// Returns whether `name` refers to an existing file, and not to an embedded profile.
     pub fn is_file(name: &str) -> bool {
-        embedded_toml(name).is_none() && Path::new(name).exists()
+        Self::built_in_text(name).is_none() && Path::new(name).exists()
     }
 
-    /// Reads a profile and the profiles that it extends. `name` is the name of an embedded profile, or the path of a
-    /// file. Errors are added to `problems`.
-    pub(super) fn read(name: &str, problems: &mut Vec<Problem>) -> Self {
+    /// Returns the names and paths in the user's list of profiles.
+    #[must_use]
+    pub fn listed_names(&self) -> Vec<String> {
+        split_list(&self.name, None)
+    }
+
+    /// Returns the paths of all files that the profile was read from, including those that it extends.
+    #[must_use]
+    pub fn files(&self) -> &[String] {
+        &self.files
+    }
+
+    /// Reads profiles and the profiles that they extend. `list` has names of embedded profiles and paths of files,
+    /// separated by commas. Errors are added to `problems`. `source` is the location of a mistake in `list` itself.
+    pub(super) fn read(list: &str, source: Option<&Source>, problems: &mut Vec<Problem>) -> Self {
         let mut profile = Self {
-            name: name.to_owned(),
+            name: list.to_owned(),
             ..Self::default()
         };
-        let files = [
-            read_extends_chain(name, problems),
-            read_extends_chain(Self::BASE, problems),
-        ];
-        for entries in files.into_iter().flatten().rev() {
-            profile.merge_file(entries, problems);
+        for part in ProfileChain::read(list, source, problems) {
+            profile.merge_file(part.entries, problems);
+            if Self::built_in_text(&part.name).is_none() {
+                profile.files.push(part.name);
+            }
         }
         profile
     }
@@ -128,87 +125,31 @@ impl Profile {
             }
         }
         for (fact, entries) in entries_by_fact {
-            let inherited = self.expects.remove(&fact);
-            let read = Expectation::read(fact, &entries, inherited, problems);
-            self.expects.extend(read.map(|it| (fact, it)));
+            self.merge_expectation(fact, &entries, problems);
         }
     }
-}
 
-/// Returns one list of entries for each profile in a chain: first for `name`, then for the profile that it extends, and
-/// so on.
-fn read_extends_chain(name: &str, problems: &mut Vec<Problem>) -> Vec<Vec<(Entry, Source)>> {
-    let mut files = Vec::new();
-    let mut seen = Vec::new();
-    let mut next = Some((name.to_owned(), None));
-    while let Some((name, extends_source)) = next.take() {
-        let toml = match read_toml(&name, &mut seen) {
-            Ok(toml) => toml,
-            Err(problem) => {
-                problems.push(Problem {
-                    source: extends_source,
-                    ..*problem
-                });
-                break;
+    /// Merges the table `[expects.FACT]` of one file into the profile.
+    fn merge_expectation(
+        &mut self,
+        fact: Fact,
+        entries: &[(Entry, Source)],
+        problems: &mut Vec<Problem>,
+    ) {
+        // In the list `a,b`, `a` may cancel an expectation of `base` whose severity `b` changes. `b` is valid by
+        // itself, so it must still find the condition of `base`.
+        let cancelled = self.cancelled.get(&fact).cloned();
+        let cancelled = cancelled.filter(|_| !Expectation::has_condition(entries));
+        let inherited = self.expects.remove(&fact).or(cancelled);
+        match Expectation::read(fact, entries, inherited.clone(), problems) {
+            Some(expectation) => drop(self.expects.insert(fact, expectation)),
+            None => {
+                let severity = Severity::Off;
+                let cancelled = inherited.map(|it| (fact, Expectation { severity, ..it }));
+                self.cancelled.extend(cancelled);
             }
-        };
-        let source_at = |line| Source::Profile {
-            name: name.clone(),
-            line,
-        };
-        let entries = file::entries(&name, &toml, &source_at, problems);
-        let parent = entries.iter().find(|entry| entry.key == EXTENDS);
-        next = parent.map(|entry| {
-            (
-                resolve_parent(&name, &entry.text),
-                Some(source_at(entry.line)),
-            )
-        });
-        let with_sources = entries.into_iter().map(|entry| {
-            let source = source_at(entry.line);
-            (entry, source)
-        });
-        files.push(with_sources.collect());
+        }
     }
-    files
-}
-
-fn embedded_toml(name: &str) -> Option<&'static str> {
-    PROFILES
-        .iter()
-        .find(|(known, _)| *known == name)
-        .map(|(_, toml)| *toml)
-}
-
-/// Returns the TOML text of a profile. `seen` collects the files of the `extends` chain so far, to detect a cycle.
-fn read_toml(name: &str, seen: &mut Vec<PathBuf>) -> Result<String, Box<Problem>> {
-    if let Some(toml) = embedded_toml(name) {
-        return Ok(toml.to_owned());
-    }
-    if !Path::new(name).exists() {
-        return Err(Box::new(unknown_profile(name)));
-    }
-    // A pipe, such as `/dev/stdin`, has no canonical path, so fall back to the name.
-    let path = fs::canonicalize(name).unwrap_or_else(|_| name.into());
-    if seen.contains(&path) {
-        let problem = Problem::new(Code::ValueRefused, Subject::Setting(EXTENDS.to_owned()));
-        let reason = "the profile extends itself, directly or by way of others";
-        return Err(Box::new(problem.value(name).reason(reason)));
-    }
-    seen.push(path);
-    fs::read_to_string(name).map_err(|error| Box::new(unreadable_file(name, &error)))
-}
-
-/// Resolves `parent`, the value of `extends` in the profile `child`. A relative path starts at the folder of `child`,
-/// so that the result does not depend on the working directory.
-fn resolve_parent(child: &str, parent: &str) -> String {
-    if parent.is_empty() || embedded_toml(parent).is_some() {
-        return parent.to_owned();
-    }
-    Path::new(child)
-        .with_file_name(parent)
-        .display()
-        .to_string()
 }
 
 fn unknown_fact(key: &str, name: &str) -> Problem {
@@ -224,29 +165,6 @@ fn misplaced_key(key: &str) -> Problem {
         .suggest_or_remedy(intended, "put settings of a profile below [node]")
 }
 
-/// Returns the problem for a file that could not be read.
-pub(super) fn unreadable_file(name: &str, error: &io::Error) -> Problem {
-    let problem = Problem::new(Code::FileUnreadable, Subject::File(name.to_owned()));
-    if error.kind() == io::ErrorKind::InvalidData {
-        return problem
-            .reason("it is not text in UTF-8")
-            .remedy("save it as UTF-8");
-    }
-    problem.reason(error)
-}
-
-fn unknown_profile(name: &str) -> Problem {
-    let names = PROFILES.map(|(known, _)| known);
-    let remedy = format!("give a file, or one of: {}", names.join(", "));
-    // `resolve_parent` treats a misspelt profile name as a file, and may prepend a folder. Ignore that folder when
-    // looking for a similar name.
-    let file_name = name
-        .rsplit_once('/')
-        .map_or(name, |(_, file_name)| file_name);
-    Problem::new(Code::UnknownProfile, Subject::Profile(name.to_owned()))
-        .suggest_or_remedy(nearest(file_name, names), remedy)
-}
-
 #[cfg(test)]
 mod tests {
     use super::super::setting;
@@ -254,9 +172,9 @@ mod tests {
 
     #[test]
     fn embedded_profiles_are_valid() {
-        for (name, _) in PROFILES {
+        for name in Profile::built_in_names() {
             let mut problems = Vec::new();
-            let profile = Profile::read(name, &mut problems);
+            let profile = Profile::read(name, None, &mut problems);
             assert_eq!(problems, [], "an embedded profile is good");
             assert_eq!(profile.settings.is_empty(), name == Profile::BASE);
             assert_eq!(profile.proof_run.is_none(), name == Profile::BASE);
@@ -271,9 +189,41 @@ mod tests {
     }
 
     #[test]
+    fn a_later_profile_wins_only_in_what_it_states() {
+        let folder = tempfile::tempdir().unwrap();
+        let read = |first: &str, second: &str| {
+            let paths = [("a", first), ("b", second)].map(|(name, toml)| {
+                std::fs::write(folder.path().join(name), toml).unwrap();
+                folder.path().join(name).display().to_string()
+            });
+            let mut problems = Vec::new();
+            let profile = Profile::read(&paths.join(","), None, &mut problems);
+            assert_eq!(problems, []);
+            let kernel = profile.expects.get(&Fact::Kernel);
+            kernel.map(|it| (it.condition.to_string(), it.severity))
+        };
+        let newer = "expects.kernel = { at_least = '9.9', severity = 'advice' }";
+        let (off, warn) = (
+            "expects.kernel.severity = 'off'",
+            "expects.kernel.severity = 'warning'",
+        );
+        assert_eq!(
+            read(newer, "extends = 'base'"),
+            Some((">= 9.9".to_owned(), Severity::Advice))
+        );
+        assert_eq!(
+            read(newer, warn),
+            Some((">= 9.9".to_owned(), Severity::Warning))
+        );
+        assert_eq!(read(off, warn), read("", warn));
+        assert_eq!(read(off, "expects.kernel.why = 'other'"), None);
+        assert_eq!(read(newer, off), None);
+    }
+
+    #[test]
     fn an_unknown_profile_gets_a_suggestion() {
         let mut problems = Vec::new();
-        assert_eq!(Profile::read("labtop", &mut problems).settings, []);
+        assert_eq!(Profile::read("labtop", None, &mut problems).settings, []);
         let [problem] = &problems[..] else {
             panic!("there is none: {problems:?}");
         };

@@ -269,9 +269,12 @@ fn what(problem: &Problem) -> String {
     match (&problem.subject, &problem.value) {
         (Subject::Setting(name), Some(value)) => format!("{name} = {value}"),
         (Subject::Setting(name) | Subject::Flag(name), _) => name.clone(),
-        // An unknown profile was named as a parent, with the key `extends`. The column `SOURCE` shows that line, so the
+        // The profile was named by the key `extends` or by a variable. The column `SOURCE` shows that place, so the
         // profile's name goes into this column.
         (Subject::Profile(name), _) if problem.source.is_some() => name.clone(),
+        (Subject::File(name), _) if matches!(problem.source, Some(Source::Variable(_))) => {
+            name.clone()
+        }
         (Subject::File(_) | Subject::Profile(_), _) => EMPTY_CELL.to_owned(),
     }
 }

@@ -1,10 +1,12 @@
 //! `margay config`: shows and changes settings. There are two kinds:
 //!
 //! * Each node has its own settings. `reference` lists their definitions, and `show` prints their values on this host.
+//!   `profile` prints the presets for them.
 //! * Cluster-wide settings are stored in the cluster. `get`, `set` and `unset` contact the cluster to read and change
 //!   them.
 
 mod cluster;
+mod profile;
 
 use crate::local::settings::SettingOptions;
 use crate::terminal::{Console, Globals, Outcome, table};
@@ -26,6 +28,7 @@ enum ConfigVerb {
     /// List all settings with their defaults, units and ranges
     Reference,
     Show(Show),
+    Profile(profile::PrintProfile),
     Get(cluster::Get),
     Set(cluster::Set),
     Unset(cluster::Unset),
@@ -68,6 +71,16 @@ struct ReferenceRow {
 #[derive(Serialize)]
 struct Values {
     settings: Vec<Value>,
+    /// Null if no profile is named.
+    profile: Option<NamedProfile>,
+}
+
+/// The profile in use.
+#[derive(Serialize)]
+struct NamedProfile {
+    name: String,
+    /// The flag or the environment variable that names the profile.
+    source: String,
 }
 
 /// A setting and its value. If `value` is null, the user must supply one when starting the node.
@@ -95,6 +108,7 @@ impl Config {
                 console.result(&reference, text);
             }
             ConfigVerb::Show(show) => show.execute(console, globals)?,
+            ConfigVerb::Profile(profile) => profile.execute(console)?,
             ConfigVerb::Get(get) => get.execute(console, globals)?,
             ConfigVerb::Set(set) => set.execute(console, globals)?,
             ConfigVerb::Unset(unset) => unset.execute(console, globals)?,
@@ -109,7 +123,10 @@ impl Config {
 
     /// Returns whether the subcommand concerns the cluster-wide settings, and so contacts the cluster.
     pub(super) const fn asks_cluster(&self) -> bool {
-        !matches!(self.verb, ConfigVerb::Reference | ConfigVerb::Show(_))
+        !matches!(
+            self.verb,
+            ConfigVerb::Reference | ConfigVerb::Show(_) | ConfigVerb::Profile(_)
+        )
     }
 }
 
@@ -122,7 +139,12 @@ impl Show {
         if let Some(problems) = problems.and_then(Problems::without_missing) {
             return Err(problems.into());
         }
+        let flag = Source::Flag("--profile".to_owned());
         let values = Values {
+            profile: layers.profile().map(|it| NamedProfile {
+                name: it.name.clone(),
+                source: layers.profile_variable().unwrap_or(&flag).to_string(),
+            }),
             settings: SETTINGS
                 .into_iter()
                 .map(|setting| value(setting, &layers))
@@ -218,5 +240,13 @@ fn values_text(values: &Values, shows_sources: bool) -> String {
                 .map(str::to_owned)
                 .collect()
         });
-    table(&header, rows)
+    let text = table(&header, rows);
+    match values.profile.as_ref().filter(|_| shows_sources) {
+        Some(profile) => format!(
+            "{text}
+the profile {} comes from {}",
+            profile.name, profile.source
+        ),
+        None => text,
+    }
 }

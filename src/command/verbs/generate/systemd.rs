@@ -57,6 +57,8 @@ struct Service {
     binary: String,
     /// The configuration file that `--config` names.
     file: Option<String>,
+    /// The files that the profile is read from.
+    profile_files: Vec<String>,
     /// The settings from the command line, which the unit's command repeats.
     options: SettingOptions,
     /// The settings from all sources, including the defaults and the profile. Each value records where it came from.
@@ -91,11 +93,10 @@ impl Systemd {
         if let Some(data) = options.data.as_mut().filter(|it| !it.is_empty()) {
             *data = absolute(Path::new(data))?;
         }
-        if let Some(profile) = options.profile.as_mut().filter(|it| Profile::is_file(it)) {
-            *profile = absolute(Path::new(profile))?;
-        }
         let layers = options.layers(globals);
         let config = settings::resolve(console, &layers)?;
+        // The unit passes the profile with `--profile`, even if the environment has named it.
+        options.profile = layers.profile().map(absolute_list).transpose()?;
         let files = config.security.iter().flat_map(SecurityConfig::paths);
         let mut paths = [("data", &config.data)].into_iter().chain(files);
         if let Some((setting, path)) = paths.find(|(_, path)| path.is_relative()) {
@@ -109,7 +110,10 @@ impl Systemd {
         for (code, text) in settings::warnings(&layers) {
             console.warn(&format!("{code} {text}"));
         }
+        let profile_files = layers.profile().into_iter().flat_map(Profile::files);
+        let profile_files = profile_files.map(|it| absolute(Path::new(it)));
         let service = Service {
+            profile_files: profile_files.collect::<Result<_, _>>()?,
             user: account.user,
             binary: account.binary,
             file: globals.config.as_deref().map(absolute).transpose()?,
@@ -155,6 +159,16 @@ impl Systemd {
     }
 }
 
+/// Returns the list that names `profile`, with an absolute path for each file in it.
+fn absolute_list(profile: &Profile) -> Result<String, Failure> {
+    let names = profile.listed_names().into_iter();
+    let names = names.map(|name| match Profile::is_file(&name) {
+        true => absolute(Path::new(&name)),
+        false => Ok(name),
+    });
+    Ok(names.collect::<Result<Vec<_>, _>>()?.join(","))
+}
+
 impl Service {
     /// Returns the unit for `--tune`, which runs `check host --fix-script` before the node starts.
     fn tuning_unit(&self) -> Result<String, Failure> {
@@ -163,6 +177,7 @@ impl Service {
             name = unit_name(),
             mounts = mounts(&self.paths(&absolute(&self.config.data)?))?,
             command = self.command("check host --fix-script")?,
+            environment = self.environment()?,
         ))
     }
 
@@ -187,17 +202,8 @@ impl Service {
     /// Returns the paths that the unit depends on: the data directory, the binary, the files for settings and TLS, and
     /// the absolute paths in the options of the node's proxies. Includes the targets of symbolic links.
     fn paths(&self, data: &str) -> Vec<String> {
-        let profile = self
-            .options
-            .profile
-            .as_deref()
-            .filter(|it| Profile::is_file(it));
-        let paths = [
-            Some(data),
-            Some(&self.binary),
-            self.file.as_deref(),
-            profile,
-        ];
+        let profiles = self.profile_files.iter().map(|it| Some(it.as_str()));
+        let paths = [Some(data), Some(&self.binary), self.file.as_deref()];
         let files = self.config.security.iter().flat_map(SecurityConfig::paths);
         let options = self
             .config
@@ -208,6 +214,7 @@ impl Service {
         with_link_targets(
             paths
                 .into_iter()
+                .chain(profiles)
                 .chain(proxy_paths)
                 .chain(files.map(|(_, it)| it.to_str()))
                 .flatten(),

@@ -22,7 +22,7 @@ impl DataOption {
         console: &Console,
         globals: &Globals,
     ) -> Result<DataDirectory, Failure> {
-        let mut layers = settings::base_layers(globals, None);
+        let mut layers = settings::base_layers(globals);
         if let Some(data) = &self.data {
             layers.add_flag("data", data.clone(), "--data");
         }

@@ -67,9 +67,22 @@ pub(super) const UNKNOWN_PROFILE: Explanation = Explanation {
     danger: "None. A node does not start without the settings of its profile.",
     done: "Margay changed nothing, and checked all other settings.",
     remedy: "Use one of the names that the message lists, or the path of a file with a table [node]. A path in \
-             `extends` starts at the folder of the profile that names it.",
+             `extends` starts at the folder of the profile that names it. Without --profile, the variable \
+             MARGAY_PROFILE names the profile.",
     avoid: "Do not leave the profile out to get going: it was chosen for this kind of machine.",
-    concerns: &["--profile", "margay check config"],
+    concerns: &["--profile", "margay check config", "margay config profile"],
+};
+
+pub(super) const PROFILE_OVERRIDDEN: Explanation = Explanation {
+    meaning: "A setting is in the profile and in the configuration file, with different values. The file wins. The \
+              message names both values and where they are.",
+    danger: "The profile's value has no effect. If the profile was tuned for this host, the node may be slower than \
+             it was measured to be.",
+    done: "Margay uses the value in the file.",
+    remedy: "To use the profile's value, remove the setting from the file. To keep the file's value without this \
+             warning, give it with --set, or move it to a profile of your own at the end of the list in --profile.",
+    avoid: "Do not expect a change of the profile to affect a setting that the file has.",
+    concerns: &["--profile", "--config", "margay config show"],
 };
 
 pub(super) const VALUE_MISSING: Explanation = Explanation {

@@ -344,6 +344,9 @@ fn a_node_serves_within_its_measured_limits_and_polls_only_if_pinned() {
     let found: serde_json::Value =
         serde_json::from_slice(&measure.output().unwrap().stdout).unwrap();
     assert_eq!(fs::read_dir(node.data()).unwrap().count(), 0);
+    for key in ["iops_is_limit", "bandwidth_is_limit"] {
+        assert!(found["measured"][key].is_boolean(), "{found}");
+    }
     node.add_setting(&format!("disk.iops={}", found["measured"]["iops"]));
     node.add_setting(&format!(
         "disk.bandwidth={}",

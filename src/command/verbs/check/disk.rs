@@ -25,7 +25,7 @@ pub(super) struct CheckDisk {
     #[command(flatten)]
     settings: SettingOptions,
 
-    /// Also find disk.iops and disk.bandwidth; loads the disk for 6 s
+    /// Also find disk.iops and disk.bandwidth; loads the disk for 9 to 30 s
     #[arg(long)]
     measure: bool,
 }
@@ -40,11 +40,14 @@ struct DiskReport {
     measured: Option<Throughput>,
 }
 
-/// The operations and the bytes per second that `--measure` has found.
+/// The highest operations and bytes per second that `--measure` has seen. A rate is a limit of the disk only if more
+/// writers did not raise it.
 #[derive(Serialize)]
 struct Throughput {
     iops: u64,
     bandwidth_bytes: u64,
+    iops_is_limit: bool,
+    bandwidth_is_limit: bool,
 }
 
 /// The probed device and its median write latencies.
@@ -168,15 +171,44 @@ impl Throughput {
         Ok(Self {
             iops: limits.iops,
             bandwidth_bytes: limits.bytes_per_second,
+            iops_is_limit: limits.iops_is_limit,
+            bandwidth_is_limit: limits.bandwidth_is_limit,
         })
     }
 
+    /// Returns lines for the configuration file. A rate that is not a limit appears only in a comment.
     fn text(&self) -> String {
+        let line = |key: &str, value: String, is_limit: bool| match is_limit {
+            true => format!("\n  {key} = {value}"),
+            false => format!("\n  # {key}: no limit was found up to {value}, so set none"),
+        };
+        let bandwidth = format!("\"{}MiB\"", self.bandwidth_bytes >> 20);
         format!(
-            "measured, for margay.toml:\n  disk.iops = {}\n  disk.bandwidth = \"{}MiB\"\n\
+            "measured, for margay.toml:{}{}\n\
              a volume with burst credit looks faster than it is: set no more than its provider promises",
-            self.iops,
-            self.bandwidth_bytes >> 20
+            line("disk.iops", self.iops.to_string(), self.iops_is_limit),
+            line("disk.bandwidth", bandwidth, self.bandwidth_is_limit),
         )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_rate_that_is_a_limit_is_advised() {
+        let measured = Throughput {
+            iops: 12_800,
+            bandwidth_bytes: 119 << 20,
+            iops_is_limit: false,
+            bandwidth_is_limit: true,
+        };
+        let text = measured.text();
+        assert!(text.contains("\n  disk.bandwidth = \"119MiB\"\n"), "{text}");
+        assert!(
+            !text.contains("disk.iops =") && text.contains("12800"),
+            "{text}"
+        );
     }
 }

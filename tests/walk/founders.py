@@ -29,17 +29,27 @@ class Subnet:
         self.relays = [f"127.{number}.2.{it}" for it in range(1, NODES_MAX + 1)]
         self.names = [f"far{number}-{it}" for it in range(1, NODES_MAX + 1)]
         self.round_trip_seconds = 0.0
+        self._walk_count = 0
         loop = asyncio.new_event_loop()
         loop.run_until_complete(asyncio.start_server(self._relay, self.relays, 7400))
         threading.Thread(target=loop.run_forever, daemon=True).start()
+
+    def begin_walk(self) -> None:
+        self.round_trip_seconds = 0
+        self._walk_count += 1
 
     def host_lines(self) -> str:
         return "".join(f"{relay} {name}\n" for relay, name in zip(self.relays, self.names))
 
     async def _relay(self, near: asyncio.StreamReader, back: asyncio.StreamWriter) -> None:
         host = self.hosts[self.relays.index(back.get_extra_info("sockname")[0])]
+        walk_count = self._walk_count
         # The handshake of TCP costs a round trip too.
         await asyncio.sleep(self.round_trip_seconds)
+        # A late hello from the previous walk would tell a blank node that a cluster exists, and so stop the founding.
+        if walk_count != self._walk_count:
+            back.close()
+            return
         try:
             far, forth = await asyncio.open_connection(host, 7400)
         except OSError:
@@ -105,7 +115,7 @@ class Site:
         self.written_keys: list[str] = []
         self._options: list[object] = ["--timeout", "30s"]
         self._tls_settings: list[str] = []
-        subnet.round_trip_seconds = 0
+        subnet.begin_walk()
 
     def require_tls(self) -> None:
         certs = self.folder / "certs"

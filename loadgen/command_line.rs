@@ -6,7 +6,7 @@
 //! `false`.
 
 use crate::failure::{Exit, Failure};
-use crate::options::{Arguments, LoadgenCommand, Sweep};
+use crate::options::{Arguments, LoadgenCommand, Scale, Sweep, Tune};
 use clap::parser::ValueSource;
 use clap::{Arg, CommandFactory, Parser};
 use std::ffi::OsString;
@@ -62,7 +62,7 @@ pub(crate) fn parse(mut arguments: Vec<OsString>) -> Result<LoadgenCommand, Fail
     let matches = command.get_matches_from(&arguments);
     let mut workload = None;
     // `typed` holds the options of the subcommand as the user typed them, without those of the workload.
-    if let Some(("run" | "sweep" | "tune", typed)) = matches.subcommand()
+    if let Some(("run" | "sweep" | "scale" | "tune", typed)) = matches.subcommand()
         && let Some(path) = typed.get_one::<PathBuf>("workload")
     {
         let options = read_workload(path)
@@ -79,13 +79,22 @@ pub(crate) fn parse(mut arguments: Vec<OsString>) -> Result<LoadgenCommand, Fail
         }
         workload = Some(path);
     }
-    let subcommand = Arguments::parse_from(arguments).verb;
+    let mut subcommand = Arguments::parse_from(arguments).verb;
+    if let LoadgenCommand::Run(run)
+    | LoadgenCommand::Sweep(Sweep { run, .. })
+    | LoadgenCommand::Scale(Scale { run, .. })
+    | LoadgenCommand::Tune(Tune { run, .. }) = &mut subcommand
+        && run.endpoints.is_empty()
+    {
+        run.nodes.adopt_profile_variable();
+    }
     let validity = match &subcommand {
         LoadgenCommand::Run(run) => run.validate(),
         LoadgenCommand::Sweep(Sweep { steps, run }) => run
             .require_no_run_only_options()
             .and(steps.check_first_rate(run.rate))
             .and(run.validate()),
+        LoadgenCommand::Scale(scale) => scale.validate(),
         LoadgenCommand::Tune(tune) => tune
             .run
             .require_no_run_only_options()
@@ -94,7 +103,10 @@ pub(crate) fn parse(mut arguments: Vec<OsString>) -> Result<LoadgenCommand, Fail
             .load
             .validate()
             .and(etcd.steps.check_first_rate(etcd.load.rate)),
-        LoadgenCommand::Compare(_) | LoadgenCommand::Report(_) | LoadgenCommand::Floor(_) => Ok(()),
+        LoadgenCommand::Merge(_)
+        | LoadgenCommand::Compare(_)
+        | LoadgenCommand::Report(_)
+        | LoadgenCommand::Floor(_) => Ok(()),
     };
     match (
         validity.map_err(|text| Failure::new(Exit::Usage, text)),
@@ -209,7 +221,7 @@ mod tests {
             panic!("it makes sense")
         };
         assert_eq!(
-            (run.rate.unwrap().per_s(), run.reads, run.clients),
+            (run.rate.unwrap().per_s(), run.reads, run.clients()),
             (7, 0.9, 64)
         );
         for (name, _) in BUILT_IN {
@@ -251,6 +263,23 @@ mod tests {
         ] {
             let error = typed(&format!("loadgen {line}")).expect_err(line);
             assert!(error.title().contains(cause), "{error}");
+        }
+    }
+
+    #[test]
+    fn the_help_lists_every_exit_code() {
+        let help = Arguments::command().render_help().to_string();
+        let all = [
+            Exit::Configuration,
+            Exit::NotReached,
+            Exit::Refused,
+            Exit::OutcomeUnknown,
+            Exit::ConditionFalse,
+            Exit::Invalid,
+        ];
+        for exit in all {
+            let line = format!("\n  {:>2}  ", exit.number());
+            assert!(help.contains(&line), "{exit:?} in {help}");
         }
     }
 }

@@ -14,8 +14,8 @@
 //!
 //! The other subcommands are in these modules:
 //!
-//! * `studies` works with several runs. It measures at rising rates, makes A/B comparisons, and writes Markdown pages
-//!   with charts.
+//! * `studies` works with several runs. It measures at rising rates or with more and more shards, merges the runs of
+//!   several hosts, makes A/B comparisons, and writes Markdown pages with charts.
 //! * `tune` uses A/B comparisons to find good server settings for a disk and a load.
 //! * `etcd` puts load on etcd's API, which is served by `margay etcd` or by etcd itself.
 //! * `host::floor` measures the latency of the disk and the network without Margay.
@@ -64,6 +64,8 @@ fn main() -> ExitCode {
             None => run::run(options),
         },
         LoadgenCommand::Sweep(options) => studies::sweep::execute(options),
+        LoadgenCommand::Scale(options) => studies::scale::execute(options),
+        LoadgenCommand::Merge(options) => studies::merge::execute(options),
         LoadgenCommand::Tune(options) => tune::execute(options),
         LoadgenCommand::Compare(options) => studies::compare::execute(options),
         LoadgenCommand::Report(options) => studies::page::execute(options),

@@ -303,26 +303,6 @@ impl Checker {
         let failure = violation_at("a session was lost", position).with("reason", why);
         self.first_violation.get_or_insert(failure);
     }
-
-    /// Checks that a group's total grew by exactly `counted`, the sum of the command counts of its sessions. `before`
-    /// and `after` are the totals at the start and at the end of the run.
-    pub(crate) fn check_total_growth(
-        &mut self,
-        group: GroupId,
-        (before, after): (u64, u64),
-        counted: u64,
-    ) {
-        if before.checked_add(counted) == Some(after) {
-            return;
-        }
-        let failure = rule_failure("the total of a group differs from what its sessions counted")
-            .with("group", group)
-            .with("total before", before)
-            .with("total after", after)
-            .with("counted", counted)
-            .remedy("make sure that no other program writes to the keyspace");
-        self.first_violation.get_or_insert(failure);
-    }
 }
 
 fn repeat_key(position: CommandPosition) -> (GroupId, SessionId, SequenceNumber) {

@@ -51,7 +51,6 @@ fn what_the_machine_answers_passes() {
     check.on_output(position(1, 11), one, &output(1, one.hash(), 1));
     check.on_repeat(position(2, 12), &output(2, two.hash(), 2));
     check.on_output(position(2, 12), two, &output(2, two.hash(), 2));
-    check.check_total_growth(GROUP, (0, 2), 2);
     assert_eq!(check.verdict(), Ok(()));
     assert_eq!(check.repeats_compared(), 1);
 }
@@ -139,18 +138,9 @@ fn a_lost_session_fails_the_check() {
 }
 
 #[test]
-fn a_total_that_grew_by_more_or_less_than_was_counted_fails_the_check() {
-    for after in [109, 111] {
-        let mut check = check();
-        check.check_total_growth(GROUP, (100, after), 10);
-        assert!(text(&check).contains("total before  100"));
-    }
-}
-
-#[test]
 fn the_first_rule_that_breaks_is_the_one_that_is_told() {
     let mut check = check();
     check.on_session_lost(position(1, 11), "expired");
-    check.check_total_growth(GROUP, (0, 5), 4);
+    check.on_output(position(2, 12), chain(&[b"a"]), &output(7, 0, 7));
     assert!(text(&check).contains("a session was lost"));
 }

@@ -16,8 +16,9 @@ use crate::failure::{Exit, Failure};
 use crate::plan::etcd::{Etcd, Op};
 use crate::plan::rate::Rate;
 use crate::reports::directory::ReportDirectory;
-use crate::reports::report::{ETCD, Report, ServerVersion, Topology, WorkloadShape};
+use crate::reports::report::{ETCD, Report, ServerVersion, Topology};
 use crate::reports::report_text::{count, rounded};
+use crate::reports::workload_shape::WorkloadShape;
 use crate::stop::StopFlag;
 
 pub(super) struct Side<'a> {
@@ -123,7 +124,7 @@ impl<'a> Side<'a> {
                 commit: None,
             },
             cluster: Topology {
-                machine: ETCD,
+                machine: ETCD.to_owned(),
                 tls: self.route.tls.is_some(),
                 ..Topology::default()
             },
@@ -200,10 +201,10 @@ fn workload_shape(options: &Etcd) -> WorkloadShape {
         in_flight: options.in_flight,
         size_bytes: if options.kubernetes { 0 } else { options.size },
         reads: options.read_fraction(),
-        level: "linearizable",
-        read_from: "endpoints",
+        level: "linearizable".to_owned(),
+        read_from: "endpoints".to_owned(),
         rate_per_s: options.rate.map(Rate::per_s),
-        arrival: options.rate.map(|_| options.arrival().name()),
+        arrival: options.rate.map(|_| options.arrival().name().to_owned()),
         warmup_s: options.warmup.as_secs_f64(),
         duration_s: options.duration.as_secs_f64(),
         threads: 1,

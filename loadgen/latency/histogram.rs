@@ -22,7 +22,7 @@ const LATENCY_NS_MAX: u64 = 3_600_000_000_000;
 /// How many significant digits of a latency are kept.
 const DIGITS: u8 = 3;
 
-const SECOND_NS: u64 = 1_000_000_000;
+pub(crate) const SECOND_NS: u64 = 1_000_000_000;
 
 /// The results of one second of the run.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -310,13 +310,20 @@ impl Recorder {
         let total = &recorded.total;
         let count = recorded.done_count - recorded.warmup_count;
         let in_time_count = recorded.in_time_count.unwrap_or(recorded.done_count);
+        Latencies::of(total, count, in_time_count)
+    }
+}
+
+impl Latencies {
+    /// Summarises `total`, which has the latencies of `count` answered operations and those of all unanswered ones.
+    pub(crate) fn of(total: &Histogram<u64>, count: u64, in_time_count: u64) -> Self {
         if total.is_empty() {
-            return Latencies {
+            return Self {
                 in_time_count,
-                ..Latencies::default()
+                ..Self::default()
             };
         }
-        Latencies {
+        Self {
             count,
             in_time_count,
             unanswered_count: total.len() - count,

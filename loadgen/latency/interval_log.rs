@@ -27,7 +27,7 @@ struct Interval {
     /// The start of the interval, counted from the start of the log.
     offset: Duration,
     length: Duration,
-    /// The histogram, serialised in the uncompressed V2 format.
+    /// The histogram, serialised in the V2 format. It is compressed only if it was read from a file.
     counts: Vec<u8>,
 }
 
@@ -55,8 +55,40 @@ impl IntervalLog {
     /// interval.
     pub(crate) fn interval(&self, number: usize) -> Option<(Histogram<u64>, u64)> {
         let interval = self.intervals.get(number)?;
-        let length_ns = u64::try_from(interval.length.as_nanos()).expect("it was made of them");
-        Some((interval.counts().expect("`add` wrote them"), length_ns))
+        let length_ns = u64::try_from(interval.length.as_nanos()).unwrap_or(u64::MAX);
+        Some((
+            interval
+                .counts()
+                .expect("`add` wrote them, or `parse` checked them"),
+            length_ns,
+        ))
+    }
+
+    /// Parses a log file.
+    pub(crate) fn parse(text: &[u8]) -> io::Result<Self> {
+        let mut log = Self::default();
+        for entry in IntervalLogIterator::new(text) {
+            let entry = entry.map_err(|_| io::Error::other("it is not a log of HdrHistogram"))?;
+            if let LogEntry::Interval(interval) = entry {
+                let counts = STANDARD
+                    .decode(interval.encoded_histogram())
+                    .map_err(io::Error::other)?;
+                let interval = Interval {
+                    offset: interval.start_timestamp(),
+                    length: interval.duration(),
+                    counts,
+                };
+                interval.counts()?;
+                log.intervals.push(interval);
+            }
+        }
+        Ok(log)
+    }
+
+    /// Adds the latencies of all intervals to `total`. Fails if they exceed its bounds.
+    pub(crate) fn add_all_to(&self, total: &mut Histogram<u64>) -> io::Result<()> {
+        let mut intervals = self.intervals.iter();
+        intervals.try_for_each(|it| total.add(it.counts()?).map_err(io::Error::other))
     }
 
     /// Writes the log to `out`. `started` is the start of the log, as a time since the Unix epoch.
@@ -80,23 +112,6 @@ impl IntervalLog {
         }
         Ok(())
     }
-}
-
-/// Parses a log file, and adds the latencies of all its intervals to `total`.
-pub(crate) fn read_into(log: &[u8], total: &mut Histogram<u64>) -> io::Result<()> {
-    for entry in IntervalLogIterator::new(log) {
-        let entry = entry.map_err(|_| io::Error::other("it is not a log of HdrHistogram"))?;
-        if let LogEntry::Interval(interval) = entry {
-            let bytes = STANDARD
-                .decode(interval.encoded_histogram())
-                .map_err(io::Error::other)?;
-            let counts: Histogram<u64> = Deserializer::new()
-                .deserialize(&mut bytes.as_slice())
-                .map_err(io::Error::other)?;
-            total.add(counts).map_err(io::Error::other)?;
-        }
-    }
-    Ok(())
 }
 
 impl Interval {
@@ -149,9 +164,11 @@ mod tests {
         let wanted = wanted.map(|(second, counts)| (SECOND * second, SECOND, counts));
         assert_eq!(read, wanted.collect::<Vec<_>>());
         let mut total = histogram();
-        read_into(&bytes, &mut total).expect("it is well formed");
+        IntervalLog::parse(&bytes)
+            .and_then(|it| it.add_all_to(&mut total))
+            .expect("it is well formed");
         assert_eq!(total.len(), 1_003);
-        assert!(read_into(b"something else\n", &mut total).is_err());
+        assert!(IntervalLog::parse(b"something else\n").is_err());
     }
 
     #[test]

@@ -6,11 +6,14 @@
 use crate::checks::repeat::Members;
 use crate::console::Console;
 use crate::failure::{Exit, Failure};
+use crate::host::cores::restrict_this_thread;
 use crate::load::measure::Measurement;
 use crate::load::results::{LoadResult, UsageSample};
 use crate::load::run_barrier::RunBarrier;
 use crate::load::worker::{Assignment, RunTally, Worker, nanoseconds};
 use crate::options::Run;
+use crate::plan::cores::Pin;
+use crate::reports::directory::wall_time;
 use crate::servers::cluster::Cluster;
 use crate::servers::faults::FaultInjector;
 use crate::servers::processes::Processes;
@@ -37,14 +40,18 @@ type DriveResult<Results> = Result<(Results, Result<RunTally, Failure>), Failure
 /// for the thread that panicked.
 struct PanicGuard<'a>(&'a RunBarrier);
 
-/// Runs the whole load: opens the sessions, warms up, measures, and closes the sessions.
+/// Runs this generator's part of the load: opens the sessions, warms up, measures, and closes the sessions. `options`
+/// must not contain `auto`.
 pub(crate) fn drive(
     cluster: &mut Cluster,
     options: &Run,
     console: Console,
     stop: &StopFlag,
 ) -> DriveResult<LoadResult> {
-    let barrier = &RunBarrier::new(options.threads, stop);
+    // From here on only the monotonic clock counts, so a step of the wall clock does not move the start.
+    let to_monotonic =
+        |time| (now_ns() + nanoseconds(time)).saturating_sub(nanoseconds(wall_time()));
+    let barrier = &RunBarrier::new(options.threads(), options.start_at.map(to_monotonic), stop);
     let mut faults = FaultInjector::new(&options.fault, options.duration);
     let (parts, before, after) = thread::scope(|scope| {
         let _guard = PanicGuard(barrier);
@@ -83,8 +90,9 @@ pub(crate) fn drive(
     Ok((load, barrier.require_running().and(tally)))
 }
 
-/// Divides the load among the threads. Clients are assigned to Raft groups in one round-robin sequence that continues
-/// from thread to thread. A group's number of clients therefore does not depend on the number of threads.
+/// Divides this generator's part of the load among its threads. Clients are assigned to Raft groups in one round-robin
+/// sequence that continues from thread to thread, and from part to part. A group's number of clients therefore does not
+/// depend on the numbers of threads and parts.
 fn assignments(cluster: &Cluster, options: &Run) -> Vec<Assignment> {
     // The leaders are needed only for the correctness check, which sends duplicates of some commands to them. Skip the
     // lookup otherwise, because asking a node that is down takes seconds.
@@ -93,13 +101,21 @@ fn assignments(cluster: &Cluster, options: &Run) -> Vec<Assignment> {
         leader: leaders.as_ref().and_then(|it| it.get(&group).copied()),
         addresses: cluster.members(group),
     };
-    let mut groups = cluster.groups().iter().copied().cycle();
+    let first_client = options.part().offset(options.clients()) as usize;
+    let mut groups = cluster.groups().iter().copied().cycle().skip(first_client);
+    let options = options.part_share();
     let assignment = |thread| {
         let options = options.thread_share(thread);
         Assignment {
             thread,
+            core: match &options.pin {
+                Some(Pin::Cores(cores)) => Some(cores[usize::from(thread)]),
+                Some(Pin::Auto) | None => None,
+            },
             endpoints: cluster.endpoints().to_vec(),
-            groups: (0..options.clients).map_while(|_| groups.next()).collect(),
+            groups: (0..options.clients())
+                .map_while(|_| groups.next())
+                .collect(),
             members: cluster
                 .groups()
                 .iter()
@@ -108,7 +124,7 @@ fn assignments(cluster: &Cluster, options: &Run) -> Vec<Assignment> {
             options,
         }
     };
-    (0..options.threads).map(assignment).collect()
+    (0..options.threads()).map(assignment).collect()
 }
 
 /// Runs one worker thread from start to end.
@@ -120,6 +136,10 @@ fn run_worker(
     let _guard = PanicGuard(barrier);
     let fail = |failure| barrier.fail(failure);
     let mut worker = Worker::open(assignment, console, barrier).map_err(fail)?;
+    // `open` may have started a thread that repeats commands. Pin only now, so that it does not inherit this core.
+    if let Some(core) = assignment.core {
+        restrict_this_thread(&[core]).map_err(fail)?;
+    }
     let start_ns = worker.warm_up().map_err(fail)?;
     let (measured, run_result) = worker.measure(start_ns);
     barrier.on_measured();

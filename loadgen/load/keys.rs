@@ -4,8 +4,8 @@
 //! all of the thread's clients in the group. No other thread writes these keys, so the thread knows every change to
 //! them.
 //!
-//! A thread numbers its keys from 0. The name of a key is derived from `number * thread count + thread number`, so the
-//! names of different threads never collide.
+//! A thread numbers its keys from 0. The name of a key also depends on the number of the thread, and on the generator's
+//! part of the load, so the names of different threads and generators never collide.
 //!
 //! Each value begins with a 64-bit *stamp* that identifies its put. The lower half is the number of the key, and the
 //! upper half counts the thread's puts.
@@ -70,8 +70,9 @@ struct Share {
 pub(crate) struct KeyLoad {
     phase: Phase,
     is_kv: bool,
-    /// The number of this thread, and the total number of threads.
-    threads: (u32, u32),
+    /// The thread's key `n` has the number `name_offset + n * name_stride` among the keys of all generators.
+    name_offset: u32,
+    name_stride: u32,
     names: KeyFormatter,
     /// Generates the value that belongs to a stamp.
     values: Workload,
@@ -89,7 +90,8 @@ pub(crate) struct KeyLoad {
 impl KeyLoad {
     /// Creates the state for one thread. `groups[i]` is the group of the thread's client `i`.
     pub(crate) fn new(options: &Run, thread: u16, groups: &[GroupId], seed: u64) -> Self {
-        let (target, threads) = (&options.target, (thread.into(), options.threads.into()));
+        let (target, threads) = (&options.target, (thread.into(), options.threads().into()));
+        let part = options.part();
         let distinct = Vec::from_iter(BTreeSet::from_iter(groups));
         let split_evenly =
             |total: u32, (at, parts): (u32, u32)| total / parts + u32::from(at < total % parts);
@@ -109,7 +111,8 @@ impl KeyLoad {
         Self {
             phase: Phase::Fill,
             is_kv: target.is_kv(),
-            threads,
+            name_offset: threads.0 * u32::from(part.count) + u32::from(part.number - 1),
+            name_stride: threads.1 * u32::from(part.count),
             names: KeyFormatter::new(target.key_bytes()),
             values: Workload::new(options.size, 0.0, seed)
                 .with_incompressible(options.incompressible),
@@ -167,7 +170,7 @@ impl KeyLoad {
         let stamp = u64::from(self.put_count) << 32 | u64::from(number);
         self.scratch.clear();
         self.values.write_payload(0, stamp, &mut self.scratch);
-        let key = self.names.of(number * self.threads.1 + self.threads.0);
+        let key = self.names.of(self.name_offset + number * self.name_stride);
         let value = &self.scratch[..];
         match self.is_kv {
             true => submit::<Kv, _>(to, &kv::Txn::put(key, value)),
@@ -197,7 +200,7 @@ impl KeyLoad {
             key: number,
             min_version: self.versions[number as usize].newest() * u64::from(is_linearizable),
         };
-        let key = self.names.of(number * self.threads.1 + self.threads.0);
+        let key = self.names.of(self.name_offset + number * self.name_stride);
         let query = if self.is_kv {
             question.operation = <kv::Range<'_> as Query<Kv>>::OPERATION;
             protocol.ask(question, |out| {
@@ -258,7 +261,7 @@ impl KeyLoad {
             Ok(false) | Err(_) => self.counts.1 += 1,
         }
         result.map_err(|rule| {
-            let key = self.names.of(key * self.threads.1 + self.threads.0);
+            let key = self.names.of(self.name_offset + key * self.name_stride);
             (rule, key.escape_ascii().to_string())
         })
     }

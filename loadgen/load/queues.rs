@@ -100,7 +100,7 @@ impl QueueLoad {
             phase: Phase::Load,
             name: format!("loadgen-{seed:016x}"),
             batch: options.target.batch().into(),
-            target_backlog: target_backlog.div_ceil(queues.len() * usize::from(options.threads)),
+            target_backlog: target_backlog.div_ceil(queues.len() * usize::from(options.threads())),
             workload: Workload::new(options.size, 0.0, seed)
                 .with_incompressible(options.incompressible),
             queues,

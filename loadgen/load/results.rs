@@ -7,14 +7,14 @@ use crate::load::measure::{Measurement, time_between};
 use crate::options::Run;
 use crate::plan::workload::Kind;
 use crate::reports::directory::{ReportDirectory, wall_time};
-use crate::reports::report::{
-    GeneratorReport, Operation, Operations, Report, SCHEMA, WorkloadShape,
-};
+use crate::reports::report::{GeneratorReport, Operation, Operations, Report, SCHEMA};
 use crate::reports::verdict;
+use crate::reports::workload_shape::WorkloadShape;
 use crate::servers::build;
 use crate::servers::cluster::Cluster;
 use crate::servers::faults::InjectedFault;
 use crate::servers::processes::Processes;
+use crate::servers::shard_usage::{ShardTimes, ShardUsage};
 use crate::servers::usage::{self, CoreTimes};
 use margay_types::NodeId;
 use margay_wire::admin::CommandTimes;
@@ -39,6 +39,7 @@ pub(crate) struct LoadResult {
     /// The time that sampled commands spent in each stage of a write, summed over the nodes. A node is included only if
     /// it reported its times in both usage samples.
     pub(crate) stage_times: CommandTimes,
+    shard_usage: Option<ShardUsage>,
 }
 
 /// A sample of the cumulative resource counters of the generator, the host and the nodes.
@@ -49,6 +50,7 @@ pub(crate) struct UsageSample {
     written_bytes: Option<u64>,
     cores: Option<CoreTimes>,
     stage_times: BTreeMap<NodeId, CommandTimes>,
+    shard_times: ShardTimes,
 }
 
 impl LoadResult {
@@ -66,6 +68,7 @@ impl LoadResult {
             .filter_map(|(node, it)| Some(it.since(*before.stage_times.get(node)?)));
         Self {
             stage_times: stage_times.fold(CommandTimes::default(), CommandTimes::plus),
+            shard_usage: after.shard_times.usage_since(&before.shard_times),
             faults: Vec::new(),
             measured,
             started: before.wall_time,
@@ -123,6 +126,7 @@ impl LoadResult {
             host_busy: self.cores.map(|(busy, _)| busy),
             host_stolen: self.cores.map(|(_, stolen)| stolen),
             faults: self.faults.clone(),
+            shard_usage: self.shard_usage,
             // The server's version is not known here, so only the generator's own build is examined.
             unoptimised: build::unoptimised_programs(""),
             command: command_line(),
@@ -144,7 +148,8 @@ impl LoadResult {
         report.incomplete = run_result.as_ref().err().map(|it| it.title().to_owned());
         report.verdict = Some(verdict::of(report, &verdict::require_valid(report)));
         run_result.and(out.map_or(Ok(()), |it| {
-            it.save(report, &self.measured.recorder, self.started)
+            let logs = [Kind::Write, Kind::Read].map(|kind| self.measured.recorder.log(kind));
+            it.save(report, logs, self.started)
         }))
     }
 }
@@ -159,22 +164,23 @@ impl UsageSample {
             written_bytes: None,
             cores: CoreTimes::now(),
             stage_times: BTreeMap::new(),
+            shard_times: ShardTimes::default(),
         }
     }
 
     /// Samples the generator, its host and the nodes of `cluster`.
     pub(crate) fn now(cluster: &Cluster, options: &Run) -> Self {
+        let host = Self::without_nodes();
         // Skip the nodes' counters if the run injects faults. A killed node loses its counters, and the sum over the
         // other nodes would be mistaken for the total of the cluster.
-        let processes = cluster.processes().filter(|_| options.fault.is_empty());
-        let host = Self::without_nodes();
+        if !options.fault.is_empty() {
+            return host;
+        }
         Self {
-            server_cpu: processes.and_then(Processes::cpu_time),
-            written_bytes: processes.and_then(Processes::written_bytes),
-            stage_times: match options.fault.is_empty() {
-                true => cluster.command_times(),
-                false => BTreeMap::new(),
-            },
+            server_cpu: cluster.processes().and_then(Processes::cpu_time),
+            written_bytes: cluster.processes().and_then(Processes::written_bytes),
+            stage_times: cluster.command_times(),
+            shard_times: cluster.shard_times(),
             ..host
         }
     }

@@ -1,7 +1,7 @@
 //! Synchronises the threads of one run. They share the time at which the warm-up begins, the number of worker threads
 //! that are still measuring, and the first failure.
 
-use crate::failure::Failure;
+use crate::failure::{Exit, Failure};
 use crate::stop::StopFlag;
 use margay_client::clock::now_ns;
 use std::sync::OnceLock;
@@ -19,6 +19,8 @@ pub(crate) struct RunBarrier {
     /// The number of workers that have not called `on_ready` yet.
     unready_count: AtomicU16,
     measuring_count: AtomicU16,
+    /// The time at which the warm-up must begin, if the user has set one.
+    planned_ns: Option<u64>,
     begin_ns: OnceLock<u64>,
     failure: OnceLock<Failure>,
     stop: StopFlag,
@@ -28,10 +30,11 @@ pub(crate) struct RunBarrier {
 }
 
 impl RunBarrier {
-    pub(crate) fn new(threads: u16, stop: &StopFlag) -> Self {
+    pub(crate) fn new(threads: u16, planned_ns: Option<u64>, stop: &StopFlag) -> Self {
         Self {
             unready_count: AtomicU16::new(threads),
             measuring_count: AtomicU16::new(threads),
+            planned_ns,
             begin_ns: OnceLock::new(),
             failure: OnceLock::new(),
             stop: stop.clone(),
@@ -39,12 +42,30 @@ impl RunBarrier {
         }
     }
 
-    /// Records that a worker is ready for the warm-up. The last worker's call sets `begin_ns`.
+    /// Records that a worker is ready for the warm-up. The last worker's call sets `begin_ns`, or fails the run if the
+    /// planned time has passed. A late start would measure a different period than the other generators.
     pub(crate) fn on_ready(&self) {
-        if self.unready_count.fetch_sub(1, Ordering::AcqRel) == 1 {
-            self.begin_ns.get_or_init(|| now_ns() + BEGIN_DELAY_NS);
-            self.coordinator.unpark();
+        if self.unready_count.fetch_sub(1, Ordering::AcqRel) > 1 {
+            return;
         }
+        let earliest_ns = now_ns() + BEGIN_DELAY_NS;
+        let begin_ns = self.planned_ns.unwrap_or(earliest_ns);
+        if begin_ns < earliest_ns {
+            let late_s = (earliest_ns - begin_ns) as f64 / 1e9;
+            self.fail(
+                Failure::new(
+                    Exit::NotReached,
+                    "the generator was not ready at --start-at",
+                )
+                .with("late by", format!("{late_s:.1} s"))
+                .remedy(
+                    "give all generators a later time: they open sessions and fill keys before it",
+                ),
+            );
+            return;
+        }
+        self.begin_ns.get_or_init(|| begin_ns);
+        self.coordinator.unpark();
     }
 
     /// Returns the time at which the warm-up begins, or `None` until all workers are ready.

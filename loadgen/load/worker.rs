@@ -98,6 +98,8 @@ pub(crate) struct Assignment {
     pub(crate) thread: u16,
     /// The options of the run, with the clients, connections and rate reduced to this thread's share.
     pub(crate) options: Run,
+    /// The core to which the thread is pinned, if any.
+    pub(crate) core: Option<usize>,
     pub(crate) endpoints: Vec<String>,
     /// The Raft group of each of the thread's clients.
     pub(crate) groups: Vec<GroupId>,
@@ -246,7 +248,7 @@ impl<'a> Worker<'a> {
             let arrival = self.options.arrival();
             // Stagger the schedules of the threads. Otherwise, at a constant rate, all threads would send at the same
             // instants, in bursts.
-            let gap_ns = 1_000_000_000 / rate.per_s() / u64::from(self.options.threads);
+            let gap_ns = 1_000_000_000 / rate.per_s() / u64::from(self.options.threads());
             let first_ns = begin_ns + gap_ns * u64::from(self.thread);
             let schedule = Schedule::new(rate, arrival, first_ns, mix(self.seed));
             let timeout_ns = self.options.patience.map_or(u64::MAX, nanoseconds);
@@ -389,7 +391,7 @@ impl<'a> Worker<'a> {
         if let Some(second) = recorder.and_then(|recorder| recorder.on_time(now_ns)) {
             let errors = self.states.errors.count();
             let line = report_text::progress(second, errors);
-            match (self.thread, self.options.threads) {
+            match (self.thread, self.options.threads()) {
                 (_, 1) => self.console.progress(&line),
                 (0, thread_count) => self
                     .console

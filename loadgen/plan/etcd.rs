@@ -6,7 +6,7 @@ use crate::plan::rate::{Arrival, Rate};
 use crate::plan::target::key_count;
 use clap::{Args, ValueEnum, value_parser};
 use margay_client::input::{size, time};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -27,7 +27,7 @@ Examples:
   loadgen etcd door1:2379 --op watch --rate 200 --kubernetes";
 
 /// What each operation is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ValueEnum)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Op {
     /// Replaces a value.

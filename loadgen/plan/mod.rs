@@ -4,13 +4,16 @@
 //! start time, not on the cluster's answers.
 
 pub(crate) mod condition;
+pub(crate) mod cores;
 pub(crate) mod etcd;
 pub(crate) mod fault;
 pub(crate) mod keys;
 pub(crate) mod nodes;
+pub(crate) mod part;
 pub(crate) mod rate;
 pub(crate) mod reads;
 pub(crate) mod schedule;
+pub(crate) mod sizing;
 pub(crate) mod steps;
 pub(crate) mod target;
 pub(crate) mod tls;

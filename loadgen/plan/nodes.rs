@@ -1,14 +1,18 @@
 //! The options for the server nodes that the load generator starts for a run.
 
+use crate::plan::cores::{list_text, parse_list};
 use clap::Args;
 use std::path::PathBuf;
 
 /// A server setting as a key and a value. `margay config reference` lists the keys.
 pub(crate) type Setting = (String, String);
 
+/// The key of the server setting that assigns cores to shards.
+pub(crate) const CORES_KEY: &str = "shards.cores";
+
 #[derive(Args, Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Nodes {
-    /// Profile of the started nodes, as `margay run` takes it
+    /// Profile of the started nodes, as `margay run` takes it [env: MARGAY_PROFILE]
     #[arg(long, value_name = "NAME|FILE", conflicts_with = "endpoints")]
     pub(crate) profile: Option<String>,
 
@@ -19,6 +23,10 @@ pub(crate) struct Nodes {
     /// The directory in which the nodes' temporary directory is created. `None` means the system's default.
     #[arg(skip)]
     pub(crate) parent: Option<PathBuf>,
+
+    /// For each node, the cores of its shards. They override `shards.cores`, which is the same for all nodes.
+    #[arg(skip)]
+    pub(crate) cores: Vec<Vec<usize>>,
 }
 
 impl Nodes {
@@ -28,6 +36,40 @@ impl Nodes {
             set: [&self.set, settings].concat(),
             ..self.clone()
         }
+    }
+
+    /// Takes the profile from `MARGAY_PROFILE`, unless `--profile` was given. The nodes would inherit the variable
+    /// anyway, but reports must name the profile.
+    pub(crate) fn adopt_profile_variable(&mut self) {
+        let variable = std::env::var("MARGAY_PROFILE")
+            .ok()
+            .filter(|it| !it.trim().is_empty());
+        self.profile = self.profile.take().or(variable);
+    }
+
+    /// Returns the value that `--set` gives to `shards.cores`.
+    pub(crate) fn cores_setting(&self) -> Option<&str> {
+        let setting = self.set.iter().rfind(|(key, _)| key == CORES_KEY);
+        setting.map(|(_, value)| value.as_str())
+    }
+
+    /// Returns the cores to which the nodes' shards are pinned, as far as the options list them.
+    pub(crate) fn shard_cores(&self) -> Vec<usize> {
+        match self.cores.is_empty() {
+            true => self
+                .cores_setting()
+                .and_then(parse_list)
+                .unwrap_or_default(),
+            false => self.cores.concat(),
+        }
+    }
+
+    /// Returns the argument that gives the node with this index its own cores, if it has any.
+    pub(crate) fn cores_argument(&self, index: usize) -> Option<String> {
+        Some(format!(
+            "--set={CORES_KEY}={}",
+            list_text(self.cores.get(index)?)
+        ))
     }
 
     /// Returns the `--profile` and `--set` arguments for the server's command line.

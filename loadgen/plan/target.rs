@@ -5,6 +5,7 @@
 //! store behind Margay's proxy for etcd's API (the *etcd door*).
 
 use crate::plan::keys::{KEY_DIGITS, Skew};
+use crate::plan::part::Part;
 use clap::{Args, ValueEnum, value_parser};
 use margay_client::input::{rate, size};
 
@@ -110,13 +111,34 @@ impl Target {
         }
     }
 
-    pub(crate) fn keyspace(&self) -> &str {
-        self.keyspace.as_deref().unwrap_or(match self.machine {
-            Machine::Bench => "bench",
-            Machine::Queue => "bench-queue",
-            Machine::Map => "bench-map",
-            Machine::Kv => "bench-kv",
+    /// Returns the name of the keyspace. `suffix` is appended if the name is the default one.
+    pub(crate) fn keyspace(&self, suffix: &str) -> String {
+        self.keyspace.clone().unwrap_or_else(|| match self.machine {
+            Machine::Bench => format!("bench{suffix}"),
+            Machine::Queue | Machine::Map | Machine::Kv => {
+                format!("bench-{}{suffix}", self.machine())
+            }
         })
+    }
+
+    /// Returns the target with the share of `part` in the keys and in the backlog of a queue.
+    pub(crate) fn share(&self, part: Part) -> Self {
+        Self {
+            keys: self.has_keys().then(|| part.share_u32(self.keys())),
+            outstanding: self
+                .is_queue()
+                .then(|| part.share_u32(self.outstanding()).max(1)),
+            ..self.clone()
+        }
+    }
+
+    /// Returns the largest number of clients. In a `map` or `kv`, each client needs a key.
+    pub(crate) fn clients_max(&self) -> u32 {
+        if self.has_keys() {
+            self.keys()
+        } else {
+            u32::MAX
+        }
     }
 
     /// Returns the number of queue items per command.
@@ -140,7 +162,7 @@ impl Target {
         if self.is_kv() && groups > 1 {
             return Err("--machine kv has one group: leave --groups out");
         }
-        if self.has_keys() && self.keys() < clients {
+        if clients > self.clients_max() {
             return Err("--keys must not be less than --clients");
         }
         Ok(())

@@ -20,9 +20,13 @@ pub(crate) enum Goal {
 
 #[derive(Args, Clone, Debug, PartialEq)]
 pub(crate) struct Tuning {
-    /// Directory on the disk to tune for; only a temporary folder in it is written
-    #[arg(long, value_name = "DIR", conflicts_with_all = ["endpoints", "spawn"])]
-    pub(crate) data: PathBuf,
+    /// Directory on the disk to tune for; only a temporary folder in it is written [default: `data` of --config]
+    #[arg(long, value_name = "DIR", required_unless_present = "config", conflicts_with_all = ["endpoints", "spawn"])]
+    pub(crate) data: Option<PathBuf>,
+
+    /// The node's configuration file. Its settings of cores, disk, log and memory are the ones to start from
+    #[arg(short, long, value_name = "FILE", conflicts_with_all = ["endpoints", "spawn"])]
+    pub(crate) config: Option<PathBuf>,
 
     /// What should get better
     #[arg(long, value_enum)]

@@ -3,9 +3,8 @@
 
 use crate::console::Console;
 use crate::failure::{Exit, Failure};
-use crate::latency::histogram::Recorder;
+use crate::latency::interval_log::IntervalLog;
 use crate::options::Output;
-use crate::plan::workload::Kind;
 use crate::reports::report::Report;
 use rustix::time::{ClockId, clock_gettime};
 use std::fs::{self, File};
@@ -101,17 +100,17 @@ impl ReportDirectory {
     pub(crate) fn save(
         &self,
         report: &Report,
-        recorder: &Recorder,
+        [write_log, read_log]: [&IntervalLog; 2],
         started: Duration,
     ) -> Result<(), Failure> {
         self.write("run.json", &report.json())?;
         let kinds = [
-            ("write.hlog", report.operations.write, Kind::Write),
-            ("read.hlog", report.operations.read, Kind::Read),
+            ("write.hlog", report.operations.write, write_log),
+            ("read.hlog", report.operations.read, read_log),
         ];
-        for (name, operation, kind) in kinds {
+        for (name, operation, log) in kinds {
             if operation.is_some() {
-                self.write_with(name, |out| recorder.log(kind).write(started, out))?;
+                self.write_with(name, |out| log.write(started, out))?;
             } else {
                 self.remove(name)?;
             }
@@ -210,7 +209,7 @@ mod tests {
         let read = parent.path().join("read.hlog");
         fs::write(&read, "old").expect("it can be written");
         let report = crate::reports::report::tests::report();
-        let kept = directory.save(&report, &Recorder::new(0), Duration::ZERO);
+        let kept = directory.save(&report, [&IntervalLog::default(); 2], Duration::ZERO);
         assert_eq!(kept, Ok(()));
         assert!(!read.exists() && parent.path().join("write.hlog").exists());
     }

@@ -2,8 +2,10 @@
 //! latency logs.
 
 pub(crate) mod directory;
+pub(crate) mod parts;
 pub(crate) mod report;
 pub(crate) mod report_text;
 pub(crate) mod saved_run;
 pub(crate) mod verdict;
+pub(crate) mod workload_shape;
 pub(crate) mod write_time;

@@ -13,9 +13,12 @@ use crate::host::facts::Host;
 use crate::latency::histogram::{Latencies, SecondSummary};
 use crate::latency::lateness::Punctuality;
 use crate::plan::condition::Metric;
-use crate::plan::etcd::Op;
+use crate::reports::parts::{MergeRecord, PartRecord};
+use crate::reports::workload_shape::WorkloadShape;
 use crate::reports::write_time::WriteTime;
+use crate::servers::coverage::Coverage;
 use crate::servers::faults::InjectedFault;
+use crate::servers::shard_usage::ShardUsage;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -30,7 +33,8 @@ pub(crate) const ETCD: &str = "etcd";
 const STALL_SHARE_MIN: f64 = 0.25;
 
 /// The report of one run.
-#[derive(Clone, Debug, Default, Serialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub(crate) struct Report {
     pub(crate) schema: u32,
     /// The version of the server. The key has this name even if the server is etcd.
@@ -74,7 +78,7 @@ pub(crate) struct Report {
     /// * `unproven`: the node could not confirm that writes are durable.
     /// * `no`: the data is only in memory.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) durable: Option<&'static str>,
+    pub(crate) durable: Option<String>,
     /// The I/O drivers of the nodes. For a driver other than io_uring, the text also says why it is used.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) driver: Option<String>,
@@ -109,7 +113,7 @@ pub(crate) struct Report {
     pub(crate) command: Vec<String>,
     /// The programs of the run that were unoptimised builds. If there are any, the run does not count as a measurement.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(crate) unoptimised: Vec<&'static str>,
+    pub(crate) unoptimised: Vec<String>,
     /// The path of the server program if the nodes were started for the run, and otherwise the endpoints.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) server: Option<String>,
@@ -124,6 +128,20 @@ pub(crate) struct Report {
     /// The first reason that the server gave for a failed call, in a run against etcd's API.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) failure: Option<String>,
+    /// How many groups and shards get load.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) coverage: Option<Coverage>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) shard_usage: Option<ShardUsage>,
+    /// The cores to which the generator's threads were pinned.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) client_cores: Vec<usize>,
+    /// Set if the run is one part of a load from several hosts. The other keys then describe only that part.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) part: Option<PartRecord>,
+    /// Set if the report was merged from the parts of a load.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) merged: Option<MergeRecord>,
 }
 
 /// Says whether a run is valid, and whether the generator or its host was the bottleneck instead of the cluster.
@@ -146,7 +164,8 @@ pub(crate) struct ServerVersion {
 }
 
 /// The cluster under load.
-#[derive(Clone, Debug, Default, Serialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub(crate) struct Topology {
     /// Whether the cluster was started for this run.
     pub(crate) spawned: bool,
@@ -155,62 +174,10 @@ pub(crate) struct Topology {
     pub(crate) shards: usize,
     pub(crate) groups: usize,
     /// The name of the state machine.
-    pub(crate) machine: &'static str,
+    pub(crate) machine: String,
     /// Whether the generator was configured to use TLS. Omitted from the JSON if false.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) tls: bool,
-}
-
-/// The load that the user asked for.
-#[derive(Clone, Debug, Default, Serialize)]
-pub(crate) struct WorkloadShape {
-    pub(crate) clients: u32,
-    pub(crate) in_flight: u16,
-    /// The size of a command, a queue item or a value.
-    pub(crate) size_bytes: u32,
-    /// Whether the run had `--incompressible`. Omitted from the JSON if false.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) incompressible: bool,
-    /// The fraction of operations that are reads.
-    pub(crate) reads: f64,
-    /// The consistency level of reads.
-    pub(crate) level: &'static str,
-    pub(crate) read_from: &'static str,
-    /// The scheduled operations per second; null in a closed loop.
-    pub(crate) rate_per_s: Option<u64>,
-    /// The distribution of the operations over time; null in a closed loop.
-    pub(crate) arrival: Option<&'static str>,
-    pub(crate) warmup_s: f64,
-    pub(crate) duration_s: f64,
-    pub(crate) connections: u16,
-    pub(crate) threads: u16,
-    /// How long a scheduled operation may wait in the generator before it is dropped (`--patience`). Null if there is
-    /// no limit. A sweep has a limit by default.
-    pub(crate) patience_s: Option<f64>,
-    /// The values of `--fault`.
-    pub(crate) fault: Vec<String>,
-    /// The number of items per command, for a load on a queue.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) batch: Option<u16>,
-    /// The number of unacknowledged queue items at which clients begin to take items.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) outstanding: Option<u32>,
-    /// The number of keys, for a load on a key-value store.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) keys: Option<u32>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) key_bytes: Option<u32>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) skew: Option<String>,
-    /// The kind of operation, in a run against etcd's API.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) op: Option<Op>,
-    /// The number of etcd watchers. The events that they receive are reported as the run's reads.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) watchers: Option<u16>,
-    /// Whether keys and values imitate those of Kubernetes. If so, their sizes vary, and `size_bytes` is 0.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) kubernetes: Option<bool>,
 }
 
 /// The results for each kind of operation.
@@ -252,7 +219,7 @@ pub(crate) struct LatencyUs {
 }
 
 /// The latency of the disk and the network without Margay, in microseconds. It is the floor for Margay's latencies.
-#[derive(Clone, Copy, Debug, Serialize)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct FloorUs {
     pub(crate) sync_write_us_p50: f64,
     pub(crate) round_trip_us_p50: f64,
@@ -260,7 +227,7 @@ pub(crate) struct FloorUs {
 
 /// The results of the correctness check, which verifies that each command was applied exactly once and that the
 /// replicas agree.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct CheckReport {
     /// How many commands were checked, including the warm-up.
     pub(crate) commands: u64,
@@ -287,7 +254,7 @@ pub(crate) struct CheckReport {
 /// A scheduled operation can only be sent by a *free* client, which is a client with fewer than `--in-flight`
 /// operations in flight. The wait for a free client is caused by the cluster. Any further delay is the generator's own
 /// *lateness*.
-#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct GeneratorReport {
     /// The 99th percentile of the generator's own lateness, in microseconds.
     pub(crate) late_us_p99: f64,
@@ -319,6 +286,15 @@ pub(crate) struct PerSecond {
     pub(crate) p99_us: Option<f64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) max_us: Option<f64>,
+}
+
+impl Verdict {
+    /// Returns a number that is higher for a worse verdict.
+    pub(crate) fn severity(&self) -> usize {
+        let kinds = ["valid", "unknown", "limited", "NO MEASUREMENT"];
+        let kind = kinds.iter().position(|it| self.text.starts_with(it));
+        kind.unwrap_or(kinds.len())
+    }
 }
 
 impl ServerVersion {

@@ -35,7 +35,7 @@ pub(crate) fn report() -> Report {
             nodes: 3,
             shards: 1,
             groups: 4,
-            machine: "bench",
+            machine: "bench".to_owned(),
         },
         workload: workload(),
         operations: Operations {
@@ -53,7 +53,7 @@ pub(crate) fn report() -> Report {
             sync_write_us_p50: 380.0,
             round_trip_us_p50: 21.0,
         }),
-        durable: Some("proven"),
+        durable: Some("proven".to_owned()),
         driver: None,
         check: Some(CheckReport {
             commands: 1_200_345,
@@ -85,8 +85,8 @@ fn workload() -> WorkloadShape {
         in_flight: 16,
         size_bytes: 256,
         reads: 0.0,
-        level: "linearizable",
-        read_from: "leader",
+        level: "linearizable".to_owned(),
+        read_from: "leader".to_owned(),
         rate_per_s: None,
         arrival: None,
         warmup_s: 1.0,
@@ -160,7 +160,7 @@ fn a_key_that_cannot_be_filled_is_absent() {
 pub(crate) fn open_report() -> Report {
     let mut report = report();
     report.workload.rate_per_s = Some(200_000);
-    report.workload.arrival = Some("poisson");
+    report.workload.arrival = Some("poisson".to_owned());
     report.workload.reads = 0.25;
     report.operations.read = report.operations.write;
     let punctuality = Punctuality {

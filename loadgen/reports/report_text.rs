@@ -8,9 +8,11 @@ use crate::host::floor::FloorSummary;
 use crate::latency::histogram::SecondSummary;
 use crate::plan::condition::{Figure, Metric};
 use crate::reports::report::{
-    CheckReport, ETCD, GeneratorReport, LatencyUs, Operation, Report, ServerVersion, WorkloadShape,
+    CheckReport, ETCD, GeneratorReport, LatencyUs, Operation, Report, ServerVersion,
 };
+use crate::reports::workload_shape::WorkloadShape;
 use crate::reports::write_time::WriteTime;
+use crate::servers::shard_usage::ShardUsage;
 use std::path::Path;
 
 /// The width to which the first part of a two-part line is padded.
@@ -202,7 +204,7 @@ pub(crate) fn generator(generator: &GeneratorReport, shape: &WorkloadShape) -> S
     }
     format!(
         "sends    {} arrivals; {sends}; the generator was late by {} (p99), at most {}: {verdict}",
-        shape.arrival.unwrap_or("unknown"),
+        shape.arrival.as_deref().unwrap_or("unknown"),
         time(generator.late_us_p99),
         time(generator.late_us_max),
     )
@@ -223,6 +225,17 @@ pub(crate) fn cpu_usage_line(report: &Report) -> Option<String> {
         percent(report.host_busy?),
         percent(report.host_stolen?)
     ))
+}
+
+/// Formats the utilisation of the busiest shard, and the mean of all shards.
+pub(crate) fn shard_usage_line(usage: ShardUsage) -> String {
+    format!(
+        "shards   the busiest, shard {} of node {}, was {} busy; the mean was {}",
+        usage.busiest_shard,
+        usage.busiest_node,
+        percent(usage.busiest),
+        percent(usage.mean)
+    )
 }
 
 /// Formats the mean time that a write spent in each stage at the leader, with tuning advice for the longest stage.
@@ -316,7 +329,7 @@ pub(crate) fn durability_line(report: &Report, directory: Option<&Path>) -> Stri
     } else {
         String::new()
     };
-    let line = match report.durable {
+    let line = match report.durable.as_deref() {
         Some("proven") => format!("durable  proven: synchronous writes flush{details}"),
         Some("told") => {
             format!(

@@ -4,7 +4,7 @@
 use crate::failure::{Exit, Failure};
 use crate::host::facts::Host;
 use crate::latency::histogram::histogram;
-use crate::latency::interval_log;
+use crate::latency::interval_log::IntervalLog;
 use crate::plan::condition::Figure;
 use crate::reports::report::{Operations, PerSecond, Report, SCHEMA, ServerVersion, Verdict};
 use crate::reports::write_time::WriteTime;
@@ -196,14 +196,7 @@ impl SavedRun {
             self.operations.write.map(|_| "write"),
             self.operations.read.map(|_| "read"),
         ];
-        let read = |kind| {
-            let path = self.directory.join(format!("{kind}.hlog"));
-            let mut total = histogram();
-            fs::read(&path)
-                .and_then(|log| interval_log::read_into(&log, &mut total))
-                .map_err(|error| unreadable(&path, error))?;
-            Ok((kind, total))
-        };
+        let read = |kind| Ok((kind, read_latencies(&self.directory, kind)?.1));
         kinds.into_iter().flatten().map(read).collect()
     }
 
@@ -247,6 +240,17 @@ fn natural_sort_key(name: &str) -> Vec<(usize, Vec<u8>)> {
         }
     };
     parts.map(|it| (width(it), it.to_vec())).collect()
+}
+
+/// Reads the latency log of `kind` ("write" or "read") in `directory`. Returns the log, and the sum of its intervals.
+pub(crate) fn read_latencies(
+    directory: &Path,
+    kind: &str,
+) -> Result<(IntervalLog, Histogram<u64>), Failure> {
+    let (path, mut total) = (directory.join(format!("{kind}.hlog")), histogram());
+    let log = fs::read(&path).and_then(|text| IntervalLog::parse(&text));
+    let log = log.and_then(|log| log.add_all_to(&mut total).map(|()| log));
+    Ok((log.map_err(|error| unreadable(&path, error))?, total))
 }
 
 /// Reads a file that contains one JSON object.

@@ -75,7 +75,7 @@ pub(crate) fn require_valid(report: &Report) -> Result<(), Failure> {
                 .with("first", report.failure.as_deref().unwrap_or_default()),
         );
     }
-    let busy_remedy = match report.cluster.machine {
+    let busy_remedy = match report.cluster.machine.as_str() {
         ETCD => "lower the load, or give the generator a core of its own",
         _ => "lower the load, or raise --threads and give each thread a core of its own",
     };
@@ -211,7 +211,7 @@ mod tests {
         };
         describe(|_| {}, "valid: neither");
         describe(
-            |it| it.unoptimised = vec!["margay"],
+            |it| it.unoptimised = vec!["margay".to_owned()],
             "NO MEASUREMENT: margay is not optimised",
         );
         describe(|it| it.host_busy = None, "unknown");

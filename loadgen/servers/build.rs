@@ -8,14 +8,18 @@ pub(crate) fn is_unoptimised(version: &str) -> bool {
 
 /// Returns the names of the unoptimised programs: "margay" if the server's `version` says so, and "loadgen" if this
 /// program was built with debug assertions.
-pub(crate) fn unoptimised_programs(version: &str) -> Vec<&'static str> {
+pub(crate) fn unoptimised_programs(version: &str) -> Vec<String> {
     let server = is_unoptimised(version).then_some("margay");
     let generator = cfg!(debug_assertions).then_some("loadgen");
-    server.into_iter().chain(generator).collect()
+    server
+        .into_iter()
+        .chain(generator)
+        .map(str::to_owned)
+        .collect()
 }
 
 /// Returns a warning that the named programs are not optimised, or `None` if `programs` is empty.
-pub(crate) fn warning(programs: &[&str]) -> Option<String> {
+pub(crate) fn warning(programs: &[String]) -> Option<String> {
     let verb = if programs.len() > 1 { "are" } else { "is" };
     let names = programs.join(" and ");
     (!programs.is_empty())
@@ -34,7 +38,7 @@ mod tests {
         ] {
             assert_eq!(unoptimised_programs(version)[0], "margay");
         }
-        assert!(!unoptimised_programs("0.1.0 (4be1c02)").contains(&"margay"));
+        assert!(!unoptimised_programs("0.1.0 (4be1c02)").contains(&"margay".to_owned()));
         assert_eq!(warning(&[]), None);
     }
 }

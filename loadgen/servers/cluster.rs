@@ -10,14 +10,17 @@
 use crate::console::Console;
 use crate::failure::{Exit, Failure};
 use crate::options::Run;
+use crate::plan::sizing::ClusterSize;
 use crate::servers::build;
+use crate::servers::keyspace::{self, WantedKeyspace};
 use crate::servers::processes::Processes;
+use crate::servers::shard_usage::ShardTimes;
 use crate::stop::StopFlag;
-use margay_client::operator::{self, ChoiceError, Deadline, OperatorError};
+use margay_client::operator::{self, ChoiceError, Deadline, OperatorError, Question};
 use margay_types::{GroupId, NodeId};
 use margay_wire::admin::{
-    CommandTimes, Durability, IoRequest, IoSettings, KeyspaceCreate, KeyspaceCreated,
-    KeyspaceRefusal, Map, ReplicaRole, Status, StatusRequest, TuningReport, TuningRequest,
+    CommandTimes, Durability, IoRequest, IoSettings, LoadRequest, Map, ReplicaRole, Status,
+    StatusRequest, TuningRequest,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -29,11 +32,11 @@ const CLUSTER_NAME: &str = "loadgen";
 /// The maximum number of groups in one page of a node's status response.
 const GROUPS_PER_PAGE: u32 = 1_024;
 
-/// The usual timeout for one request to the cluster. Some steps, such as creating the keyspace, get a multiple of it.
+/// The usual timeout for one request to the cluster. Some steps, such as the bootstrap, get a multiple of it.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A shorter timeout, so that a node that is down causes little delay. `command_times` uses it because it is called
-/// while the load runs. `restart` uses it to poll for the cluster map.
+/// A shorter timeout, so that a node that is down causes little delay. The samples that are taken while the load runs
+/// use it. `restart` uses it to poll for the cluster map.
 const QUICK_REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The pause between two polls for readiness.
@@ -41,8 +44,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The most polls while waiting for leaders. The pauses between them add up to half a minute.
 const LEADER_POLLS_MAX: usize = 600;
-/// The most polls while waiting for the spare segments to be filled. With some server settings, three nodes fill
-/// gigabytes, which takes minutes on a shared disk.
+/// The most polls while waiting for the spare segments to be filled, for each shard of a node. With some server
+/// settings, three nodes fill gigabytes, which takes minutes on a shared disk.
 const FILLING_POLLS_MAX: usize = 8 * LEADER_POLLS_MAX;
 
 /// A poll counts as *quiet* if the nodes together wrote fewer bytes than this since the previous poll.
@@ -174,14 +177,21 @@ impl Cluster {
         options: &Run,
         stop: &StopFlag,
     ) -> Result<Self, Failure> {
-        let groups = keyspace_groups(&endpoints, options)?;
+        let map = fetch_map(&endpoints)?;
+        let (name, groups) = options.keyspace_in(ClusterSize::of(&map));
+        let wanted = WantedKeyspace {
+            name,
+            machine: options.target.machine(),
+            groups,
+        };
+        let groups = keyspace::find_or_create(&endpoints, &wanted)?;
         let mut cluster = Self {
-            map: fetch_map(&endpoints)?,
+            map,
             addresses: BTreeMap::new(),
             endpoints,
             processes,
-            keyspace: options.target.keyspace().to_owned(),
-            machine: options.target.machine(),
+            keyspace: wanted.name,
+            machine: wanted.machine,
             groups,
         };
         cluster.wait_for_leaders(stop)?;
@@ -192,6 +202,16 @@ impl Cluster {
     /// Returns the addresses that clients connect to first.
     pub(crate) fn endpoints(&self) -> &[String] {
         &self.endpoints
+    }
+
+    /// Returns the name of the keyspace.
+    pub(crate) fn keyspace(&self) -> &str {
+        &self.keyspace
+    }
+
+    /// Returns the addresses at which the generator reaches the nodes.
+    pub(crate) fn addresses(&self) -> impl Iterator<Item = &str> {
+        self.addresses.values().map(String::as_str)
     }
 
     /// Returns the name of the keyspace's state machine.
@@ -253,21 +273,10 @@ impl Cluster {
         let reported = versions
             .min_by_key(|it| !build::is_unoptimised(it))
             .cloned();
-        let driver = |address: &String| {
-            operator::ask(
-                address,
-                &IoRequest::default(),
-                Deadline::after(REQUEST_TIMEOUT),
-            )
-        };
-        let drivers: BTreeSet<String> = self
-            .addresses
-            .values()
-            .flat_map(driver)
-            .map(|it| it.to_string())
-            .collect();
+        let drivers = self.ask_all(IoRequest::default(), REQUEST_TIMEOUT);
+        let drivers: BTreeSet<String> = drivers.map(|(_, it)| it.to_string()).collect();
         let reported_settings = self
-            .fetch_tuning(REQUEST_TIMEOUT)
+            .ask_all(TuningRequest::default(), REQUEST_TIMEOUT)
             .flat_map(|(_, it)| it.settings);
         let mut settings = BTreeMap::<_, String>::new();
         for (key, value) in BTreeSet::from_iter(reported_settings) {
@@ -294,18 +303,25 @@ impl Cluster {
     /// Returns, for each node that reports it, the cumulative time that sampled commands have spent in each stage of a
     /// write.
     pub(crate) fn command_times(&self) -> BTreeMap<NodeId, CommandTimes> {
-        self.fetch_tuning(QUICK_REQUEST_TIMEOUT)
+        self.ask_all(TuningRequest::default(), QUICK_REQUEST_TIMEOUT)
             .map(|(node, it)| (node, it.times))
             .collect()
     }
 
-    /// Asks each node for its `TuningReport`, which has its settings and its command times. Skips nodes that do not
-    /// answer.
-    fn fetch_tuning(&self, timeout: Duration) -> impl Iterator<Item = (NodeId, TuningReport)> {
+    /// Returns the cumulative times in which the shards have had work.
+    pub(crate) fn shard_times(&self) -> ShardTimes {
+        ShardTimes::new(self.ask_all(LoadRequest::default(), QUICK_REQUEST_TIMEOUT))
+    }
+
+    /// Sends `question` to each node in turn. Skips nodes that do not answer.
+    fn ask_all<Q: Question>(
+        &self,
+        question: Q,
+        timeout: Duration,
+    ) -> impl Iterator<Item = (NodeId, Q::Answer)> {
         self.addresses.iter().filter_map(move |(node, address)| {
-            let reported =
-                operator::ask(address, &TuningRequest::default(), Deadline::after(timeout));
-            Some((*node, reported.ok()?))
+            let answer = operator::ask(address, &question, Deadline::after(timeout));
+            Some((*node, answer.ok()?))
         })
     }
 
@@ -365,7 +381,8 @@ impl Cluster {
         };
         let mut written = processes.written_bytes().unwrap_or_default();
         let mut quiet_polls = 0;
-        for _ in 0..FILLING_POLLS_MAX {
+        let shards = self.map.nodes.iter().map(|it| it.shards).fold(1, u16::max);
+        for _ in 0..FILLING_POLLS_MAX * usize::from(shards) {
             stop.pause(POLL_INTERVAL)?;
             processes.check_alive()?;
             let now_written = processes.written_bytes().unwrap_or_default();
@@ -393,76 +410,6 @@ impl Cluster {
     /// Returns the directory with the data of the nodes, if they were started for this run.
     pub(crate) fn directory(&self) -> Option<&Path> {
         self.processes.as_ref().map(Processes::directory)
-    }
-}
-
-/// Returns the groups of the keyspace, and creates the keyspace if it does not exist. Fails if an existing keyspace
-/// runs a different state machine.
-fn keyspace_groups(endpoints: &[String], options: &Run) -> Result<Vec<GroupId>, Failure> {
-    let action = "find the keyspace";
-    let list = operator::keyspace_list(endpoints, REQUEST_TIMEOUT * 4)
-        .map_err(|error| Failure::of_operator(action, &error))?;
-    let existing = list
-        .keyspaces
-        .into_iter()
-        .find(|keyspace| keyspace.name == options.target.keyspace());
-    let Some(existing) = existing else {
-        return create_keyspace(endpoints, options);
-    };
-    if existing.machine == options.target.machine() {
-        return Ok(existing.groups);
-    }
-    Err(
-        Failure::new(Exit::Refused, "the keyspace has another machine")
-            .with("keyspace", options.target.keyspace())
-            .with("machine", existing.machine)
-            .with("needed", options.target.machine())
-            .remedy("choose another keyspace with --keyspace; it is created if it does not exist"),
-    )
-}
-
-fn create_keyspace(endpoints: &[String], options: &Run) -> Result<Vec<GroupId>, Failure> {
-    let deadline = Deadline::after(REQUEST_TIMEOUT);
-    // Choose the version of the state machine from those that the nodes offer. If a node does not answer, fall back to
-    // version 1.
-    let version = operator::try_version_of_all(endpoints, options.target.machine(), deadline);
-    let request = KeyspaceCreate {
-        name: options.target.keyspace().to_owned(),
-        machine: options.target.machine().to_owned(),
-        machine_version: version.unwrap_or(1),
-        options: Vec::new(),
-        groups: options.groups(),
-        // 0 selects the default number of replicas.
-        replicas: 0,
-    };
-    // New nodes are still filling their spare segments, so this request may have to wait for the disk.
-    match operator::keyspace_create(endpoints, &request, REQUEST_TIMEOUT * 4) {
-        Ok(KeyspaceCreated::Created(created) | KeyspaceCreated::Existed(created)) => {
-            Ok(created.groups)
-        }
-        Ok(KeyspaceCreated::Refused(refusal)) => {
-            Err(Failure::new(Exit::Refused, "cannot create the keyspace")
-                .with("keyspace", options.target.keyspace())
-                .with("reason", refusal_text(&refusal, &request.machine)))
-        }
-        Err(error) => Err(Failure::of_operator("create the keyspace", &error)),
-    }
-}
-
-fn refusal_text(refusal: &KeyspaceRefusal, machine: &str) -> String {
-    match refusal {
-        KeyspaceRefusal::Exists => {
-            "a keyspace with this name exists, but was created differently".to_owned()
-        }
-        KeyspaceRefusal::BadName => "a name has 1 to 64 of a-z A-Z 0-9 . _ -".to_owned(),
-        KeyspaceRefusal::UnknownMachine => format!("no server knows the machine `{machine}`"),
-        KeyspaceRefusal::BadOptions => "the machine does not accept its options".to_owned(),
-        KeyspaceRefusal::BadGroupCount { max } => {
-            format!("the number of groups for which the cluster has room is {max}")
-        }
-        KeyspaceRefusal::BadReplicaCount { max } => {
-            format!("the most members that a group can have is {max}")
-        }
     }
 }
 

@@ -3,7 +3,10 @@
 
 pub(crate) mod build;
 pub(crate) mod cluster;
+pub(crate) mod coverage;
+pub(crate) mod data_directory;
 pub(crate) mod faults;
+mod keyspace;
 #[path = "../../src/testing/left_over.rs"]
 pub(crate) mod left_over;
 #[path = "../../src/testing/port.rs"]
@@ -13,4 +16,5 @@ pub(crate) mod port;
 #[allow(unreachable_pub, dead_code, reason = "the library offers it to tests")]
 mod process;
 pub(crate) mod processes;
+pub(crate) mod shard_usage;
 pub(crate) mod usage;

@@ -14,7 +14,7 @@ use crate::servers::usage;
 use crate::tls::tls_failure;
 use margay_client::tls::{self, Choice, Tls};
 use rustix::process::{Signal, getpid};
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::fs::File;
 use std::io;
 use std::os::unix::process::CommandExt;
@@ -47,6 +47,8 @@ struct Node {
     /// The file that receives the process's standard output and standard error.
     output: PathBuf,
     port: Port,
+    /// The argument that pins the node's shards, if the node has cores of its own.
+    cores_argument: Option<String>,
     process: Option<Process>,
 }
 
@@ -96,6 +98,7 @@ impl Processes {
             data: directory.path().join(format!("n{number}")),
             output: directory.path().join(format!("n{number}.log")),
             port,
+            cores_argument: nodes.cores_argument(usize::from(number) - 1),
             process: None,
         };
         let processes = Self {
@@ -202,6 +205,7 @@ impl Processes {
             server_command(&program, &self.tls_env)
                 .arg("run")
                 .args(&self.settings)
+                .args(&node.cores_argument)
                 .arg("--set")
                 .arg(format!("listen=127.0.0.1:{}", node.port.number()))
                 .arg("--data")
@@ -341,6 +345,27 @@ impl Drop for Processes {
     }
 }
 
+/// Runs `margay config` with `arguments`, and returns what it prints. `server` is the path of the server program, if
+/// the user gave one. `what` names the action for the error message, as in "cannot read the profile".
+pub(crate) fn read_configuration(
+    server: Option<&Path>,
+    what: &str,
+    arguments: &[&OsStr],
+) -> Result<String, Failure> {
+    let program = server.map_or_else(find_server_program, resolve_program)?;
+    let output = server_command(&program, &[])
+        .arg("config")
+        .args(arguments)
+        .output();
+    let output = output.map_err(|error| Failure::of_path("run this server", &program, &error))?;
+    match output.status.success() {
+        true => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
+        false => Err(Failure::new(Exit::Usage, format!("cannot {what}"))
+            .with("program", program.display())
+            .with("it said", String::from_utf8_lossy(&output.stderr).trim())),
+    }
+}
+
 /// Returns the command-line arguments that configure a node: the default `CORES_SETTING`, followed by the user's
 /// settings.
 fn settings(nodes: &Nodes) -> Vec<String> {
@@ -431,6 +456,7 @@ mod tests {
             data: directory.path().join("n1"),
             process: Some(Process::of(child, &output)),
             output,
+            cores_argument: None,
             port: Port::draw(1).expect("a port is free").remove(0),
         };
         Processes {

@@ -389,7 +389,10 @@ mod tests {
         assert_eq!(compare_exit(|it| scale(it, 0.0)), Err(Exit::Usage));
         assert_eq!(compare_exit(|it| it.workload.clients = 1), Err(Exit::Usage));
         assert_eq!(compare_exit(|it| it.workload.threads = 2), Err(Exit::Usage));
-        assert_eq!(compare_exit(|it| it.durable = Some("no")), Err(Exit::Usage));
+        assert_eq!(
+            compare_exit(|it| it.durable = Some("no".into())),
+            Err(Exit::Usage)
+        );
         assert_eq!(
             compare_exit(|it| it.round = Some("1".to_owned())),
             Err(Exit::Usage)
@@ -408,7 +411,7 @@ mod tests {
 
     #[test]
     fn proven_and_unproven_durability_are_comparable() {
-        let noisy = |it: &mut Report| it.durable = Some("unproven");
+        let noisy = |it: &mut Report| it.durable = Some("unproven".into());
         assert_eq!(compare_exit(noisy), Ok(()));
         let text = table(&rounds(noisy).1).unwrap();
         assert!(text.contains("runs (proven, unproven)"), "{text}");

@@ -7,6 +7,7 @@
 //! * A *pair*: an A/B comparison, whose two *sides* are measured in several rounds.
 //! * A *sweep*: runs at rising rates. A rate *holds* if the cluster sustains it within the latency objectives. The
 //!   highest such rate is the *knee*.
+//! * The runs of `loadgen scale`, with more and more shards.
 
 use crate::console::Console;
 use crate::failure::{Exit, Failure};
@@ -17,9 +18,11 @@ use crate::reports::report::PerSecond;
 use crate::reports::report_text::{count, header_line, percent, time, value};
 use crate::reports::saved_run::{SavedRun, read_json};
 use crate::studies::picture::{ChartKind, Line, NAMES_MAX, Picture};
+use crate::studies::scaling::{self, Scaling};
 use crate::studies::sweep::{self, Summary};
-use crate::studies::{compare, pair};
+use crate::studies::{compare, pair, rate_curves};
 use hdrhistogram::Histogram;
+use serde::de::DeserializeOwned;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
@@ -32,6 +35,7 @@ struct Section<'a> {
     directory: &'a Path,
     runs: Vec<SavedRun>,
     sweep: Option<Summary>,
+    scaling: Option<Scaling>,
 }
 
 /// Writes the page and its charts, and prints their paths. Writes nothing if a report or a needed latency log cannot be
@@ -66,21 +70,27 @@ pub(crate) fn write(
                 .with("path", path.display()),
         );
     };
-    let mut parts = vec![preamble];
-    let mut files = Vec::new();
-    for (directory, number) in directories.iter().zip(1..) {
-        let section = Section::read(directory)?;
+    let (mut parts, mut files) = (vec![preamble], Vec::new());
+    let mut add_picture = |parts: &mut Vec<String>, picture: Picture, section_name: &str| {
+        if let Some(svg) = picture.svg() {
+            let name = format!("{stem}-{section_name}-{}.svg", picture.kind.name());
+            parts.push(format!(
+                "![{}]({})",
+                picture.kind.title(),
+                link_target(&name)
+            ));
+            files.push((name, svg));
+        }
+    };
+    let sections = directories.iter().map(|it| Section::read(it));
+    let sections = sections.collect::<Result<Vec<_>, _>>()?;
+    let series = sections.iter().map(|it| (it.directory, &it.runs[..]));
+    add_picture(&mut parts, rate_curves::picture(series), "all");
+    for (section, number) in sections.iter().zip(1_usize..) {
         parts.extend(section.paragraphs());
-        for picture in section.pictures()? {
-            if let Some(svg) = picture.svg() {
-                let name = format!("{stem}-{number}-{}.svg", picture.kind.name());
-                parts.push(format!(
-                    "![{}]({})",
-                    picture.kind.title(),
-                    link_target(&name)
-                ));
-                files.push((name, svg));
-            }
+        let scaling = section.scaling.iter().flat_map(Scaling::pictures);
+        for picture in scaling.chain(section.pictures()?) {
+            add_picture(&mut parts, picture, &number.to_string());
         }
     }
     files.push((format!("{stem}.md"), parts.join("\n\n")));
@@ -95,12 +105,11 @@ impl<'a> Section<'a> {
     fn read(directory: &'a Path) -> Result<Self, Failure> {
         let mut runs = SavedRun::read_all_in(directory)?;
         runs.sort_by_key(SavedRun::rate_per_s);
-        let path = directory.join(sweep::SUMMARY_FILE);
-        let sweep = path.exists().then(|| read_json(&path)).transpose()?;
         Ok(Self {
             directory,
             runs,
-            sweep,
+            sweep: read_json_if_exists(&directory.join(sweep::SUMMARY_FILE))?,
+            scaling: read_json_if_exists(&directory.join(scaling::SUMMARY_FILE))?,
         })
     }
 
@@ -108,7 +117,14 @@ impl<'a> Section<'a> {
     fn paragraphs(&self) -> Vec<String> {
         let mut parts = vec![format!("## {}", self.directory.display())];
         parts.extend(
-            self.runs
+            self.scaling
+                .iter()
+                .map(|it| format!("**Scaling:** {}.", it.text())),
+        );
+        // The steps of `scale` differ only in what follows from their shards, so the last step stands for all.
+        let skipped = self.scaling.as_ref().map_or(0, |_| self.runs.len() - 1);
+        parts.extend(
+            self.runs[skipped..]
                 .iter()
                 .map(describe_setup)
                 .collect::<BTreeSet<_>>(),
@@ -123,6 +139,11 @@ impl<'a> Section<'a> {
         parts.extend(self.write_time_table());
         if self.runs.iter().any(|run| !self.is_drawn_valid(run)) {
             parts.push("In the pictures, invalid runs are dashed or crossed out.".to_owned());
+        }
+        if self.scaling.as_ref().is_some_and(Scaling::has_shared_cores) {
+            parts.push(
+                "In the pictures by shards, steps on shared cores are crossed out.".to_owned(),
+            );
         }
         let (drawn_runs, all) = (self.drawn_runs().len(), self.runs.len());
         if drawn_runs < all {
@@ -347,6 +368,10 @@ impl<'a> Section<'a> {
     }
 }
 
+fn read_json_if_exists<Object: DeserializeOwned>(path: &Path) -> Result<Option<Object>, Failure> {
+    path.exists().then(|| read_json(path)).transpose()
+}
+
 /// Returns the percentile curve as points `(nines, latency in microseconds)`, where 3 nines stand for the 99.9th
 /// percentile. The curve ends at the highest percentile that the number of samples can resolve. For example, a thousand
 /// samples reach 3 nines.
@@ -451,6 +476,7 @@ mod tests {
             directory: Path::new(""),
             runs: vec![run],
             sweep: None,
+            scaling: None,
         };
         assert_eq!(
             section

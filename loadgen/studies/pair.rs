@@ -57,6 +57,9 @@ pub(crate) fn execute(options: &Run, side_options: &[Run; 2]) -> Result<(), Fail
             };
             let run = &side_options[side];
             let mut testbed = prepare(run, console.without_status(), &stop).map_err(on_failure)?;
+            if (round, side) == (1, 0) {
+                testbed.print_load(&testbed.sized(run)?, console);
+            }
             testbed.round = Some(format!("{started_us}-{round}"));
             let directory = ReportDirectory::create_at(sides[side].join(format!("{round:03}")))?;
             let (report, completion) = testbed
@@ -64,8 +67,8 @@ pub(crate) fn execute(options: &Run, side_options: &[Run; 2]) -> Result<(), Fail
                 .map_err(on_failure)?;
             completion.map_err(on_failure)?;
             console.print_status(&format!("{name}   {}", summary_line(&report)));
-            fail_if_result =
-                fail_if_result.and(require_within_limits(options, &report).map_err(on_failure));
+            fail_if_result = fail_if_result
+                .and(require_within_limits(&options.fail_if, &report).map_err(on_failure));
         }
     }
     console.print_status("");

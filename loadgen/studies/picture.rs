@@ -63,6 +63,10 @@ pub(crate) enum ChartKind {
     MaxLatency,
     /// Operations per second over time.
     Throughput,
+    /// Operations per second by the number of shards.
+    ShardThroughput,
+    /// The 99th percentile of the latencies by the number of shards.
+    ShardLatency,
 }
 
 /// One line of a chart. Lines with the same name get the same colour.
@@ -114,7 +118,7 @@ impl Picture {
         let (chart_area, legend) = area.split_vertically(HEIGHT);
         let limits = self.limits.iter().map(|it| it.0.max(1.0));
         let y_extent = || self.points().map(|it| it.1).chain(limits.clone());
-        if self.kind == ChartKind::Throughput {
+        if self.kind.shows_throughput() {
             let high = y_extent().fold(1.0, f64::max) * 1.1;
             self.draw_chart(&chart_area, names, 0.0..high, 0.0..high)?;
         } else {
@@ -276,6 +280,8 @@ impl ChartKind {
             Self::Rate => "rates",
             Self::MaxLatency => "seconds",
             Self::Throughput => "throughput",
+            Self::ShardThroughput => "shards",
+            Self::ShardLatency => "shards-p99",
         }
     }
 
@@ -285,7 +291,14 @@ impl ChartKind {
             Self::Rate => "Latency by rate",
             Self::MaxLatency => "Longest latency of each second",
             Self::Throughput => "Operations done in each second",
+            Self::ShardThroughput => "Operations per second by shards",
+            Self::ShardLatency => "p99 latency by shards",
         }
+    }
+
+    /// Returns whether the y-axis is a throughput. Otherwise it is a latency.
+    const fn shows_throughput(self) -> bool {
+        matches!(self, Self::Throughput | Self::ShardThroughput)
     }
 
     const fn x_axis_title(self) -> &'static str {
@@ -293,6 +306,7 @@ impl ChartKind {
             Self::Percentiles => "percentile",
             Self::Rate => "offered operations per second",
             Self::MaxLatency | Self::Throughput => "seconds of the measured time",
+            Self::ShardThroughput | Self::ShardLatency => "pinned shards of a node",
         }
     }
 
@@ -304,12 +318,16 @@ impl ChartKind {
                     usize::try_from(rounded(position).saturating_sub(2)).unwrap_or_default();
                 format!("{:.digits$} %", 100.0 - 100.0 / 10_f64.powf(position))
             }
-            Self::Rate | Self::MaxLatency | Self::Throughput => count(rounded(position)),
+            Self::Rate
+            | Self::MaxLatency
+            | Self::Throughput
+            | Self::ShardThroughput
+            | Self::ShardLatency => count(rounded(position)),
         }
     }
 
     fn y_label(self, height: f64) -> String {
-        match self == Self::Throughput {
+        match self.shows_throughput() {
             true => count(rounded(height)),
             false => time_label(height),
         }

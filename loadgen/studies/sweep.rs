@@ -68,7 +68,7 @@ pub(crate) fn execute(options: &Sweep) -> Result<(), Failure> {
     let stop = StopFlag::on_signals()?;
     let out = ReportDirectory::for_series(options.run.out.as_deref())?;
     let mut testbed = prepare(&options.run, console, &stop)?;
-    let mut run = options.run.clone();
+    let mut run = testbed.sized(&options.run)?;
     run.patience.get_or_insert(options.steps.queue_timeout());
     run_steps(
         &options.steps,
@@ -76,7 +76,7 @@ pub(crate) fn execute(options: &Sweep) -> Result<(), Failure> {
         &out,
         console,
         |rate, directory| {
-            run.rate = Some(Rate::new(rate.per_s().max(run.threads.into())));
+            run.rate = Some(Rate::new(rate.per_s().max(run.threads().into())));
             let (report, completion) = testbed.measure(&run, Some(directory), console, &stop)?;
             completion.map(|()| report)
         },

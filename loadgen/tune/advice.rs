@@ -4,11 +4,16 @@
 //! By this point, the search has tried several *candidates*, which are sets of settings. It measured each in *rounds*.
 //! A round is one run without the candidate (side 0) and one with it (side 1).
 //!
-//! If any candidates won, the search ended with the *confirmation*: new rounds that compare the starting settings with
-//! all winners combined. The winners are recommended only if they also won that comparison.
+//! If several settings won, each was then left out in an *omission test*. The search ended with the *confirmation*: new
+//! rounds that compare the starting settings with the remaining winners. These are recommended only if they also won
+//! that comparison.
 
 use super::candidates::hidden_cost;
-use super::search::{CandidateResult, Outcome, Rounds, SearchResult, settings_text};
+use super::node_config::NodeConfig;
+use super::profile::{ProfileLine, StartingProfile};
+use super::search::{
+    CandidateResult, OmissionResult, Outcome, Rounds, SearchResult, settings_text,
+};
 use super::trials::{CONFIRMATION_FOLDER, START_FOLDER};
 use crate::console::Console;
 use crate::failure::{Exit, Failure};
@@ -21,8 +26,7 @@ use crate::reports::saved_run::SavedRun;
 use crate::servers::build;
 use crate::studies::page;
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
-use std::path::Path;
+use std::collections::{BTreeMap, BTreeSet};
 
 const PROFILE: &str = "profile.toml";
 const PAGE: &str = "report.md";
@@ -34,6 +38,7 @@ const WORSE_BELOW_GAIN: f64 = 0.95;
 /// The result of a search, with the context that is needed to report it.
 pub(super) struct Advice<'a> {
     options: &'a Tune,
+    config: &'a NodeConfig,
     /// The quantity that the search tried to improve.
     goal: Figure,
     /// The first run, which had the starting settings.
@@ -42,9 +47,15 @@ pub(super) struct Advice<'a> {
 }
 
 impl<'a> Advice<'a> {
-    pub(super) const fn new(options: &'a Tune, first_run: SavedRun, result: SearchResult) -> Self {
+    pub(super) const fn new(
+        options: &'a Tune,
+        config: &'a NodeConfig,
+        first_run: SavedRun,
+        result: SearchResult,
+    ) -> Self {
         Self {
             options,
+            config,
             goal: options.tuning.goal.figure(options.run.rate),
             first_run,
             result,
@@ -53,12 +64,17 @@ impl<'a> Advice<'a> {
 
     /// Writes and prints the result. Then fails if no candidate could be measured, or if a latency objective of `--slo`
     /// is missed.
-    pub(super) fn publish(&self, out: &ReportDirectory, console: Console) -> Result<(), Failure> {
+    pub(super) fn publish(
+        &self,
+        start: &StartingProfile,
+        out: &ReportDirectory,
+        console: Console,
+    ) -> Result<(), Failure> {
         let (text, json) = (self.text(), self.json().to_string());
         console.print_status(&format!("\n{text}"));
         let mut opening = format!("# Tuning for {}\n\n```\n{text}\n```", self.goal.name());
         if self.result.is_confirmed {
-            let profile = self.profile();
+            let profile = self.profile(start);
             out.write(PROFILE, &profile)?;
             opening += &format!("\n\n```toml\n{profile}\n```");
             console.print_status(&format!(
@@ -165,6 +181,12 @@ impl<'a> Advice<'a> {
             )
         };
         let mut lines = Vec::from_iter(self.result.tried.iter().map(line));
+        lines.extend(
+            self.result
+                .omissions
+                .iter()
+                .map(|it| self.omission_line(it)),
+        );
         lines.extend(self.confirmation_text().map(|it| format!("again    {it}")));
         lines.extend(self.notes().iter().map(|it| format!("note     {it}")));
         let may_have_gain = self
@@ -174,7 +196,12 @@ impl<'a> Advice<'a> {
             .any(|it| matches!(it.outcome, Outcome::Won | Outcome::NoTime));
         lines.push(match (self.result.is_confirmed, may_have_gain) {
             (true, _) => format!(
-                "result   confirmed; cost: {}",
+                "result   confirmed{}; cost: {}",
+                if self.notes().is_empty() {
+                    ""
+                } else {
+                    ", but the notes leave a doubt"
+                },
                 costs(&self.result.confirmation, None)
             ),
             (false, true) => {
@@ -186,7 +213,37 @@ impl<'a> Advice<'a> {
             }
             (false, false) => "result   nothing helped: keep your settings".to_owned(),
         });
+        let removal = |key| {
+            format!(
+                "do       remove {key} from the configuration file, or it overrides the profile"
+            )
+        };
+        lines.extend(self.overridden_keys().into_iter().map(removal));
         lines.join("\n")
+    }
+
+    fn omission_line(&self, test: &OmissionResult) -> String {
+        let (key, value) = &test.setting;
+        let outcome = match (change_text(&test.rounds, self.goal), test.is_kept) {
+            (Some(change), true) => format!("kept; {change}"),
+            (Some(change), false) => format!("dropped, no sure gain of its own; {change}"),
+            (None, _) => "dropped, because it could not be tested in --time".to_owned(),
+        };
+        format!("omitted  {key}={value}: {outcome}")
+    }
+
+    /// Returns the keys of the new profile's own settings that the node's configuration file also states.
+    fn overridden_keys(&self) -> BTreeSet<&str> {
+        let given = self
+            .options
+            .run
+            .nodes
+            .set
+            .iter()
+            .map(|(key, _)| key.as_str());
+        let keys = given.chain(self.recommended().into_keys());
+        keys.filter(|key| self.result.is_confirmed && self.config.value(key).is_some())
+            .collect()
     }
 
     /// Describes the result of the confirmation, or returns `None` if it has no ratio for the goal.
@@ -204,14 +261,14 @@ impl<'a> Advice<'a> {
 
     /// Returns caveats about the result, such as unoptimised builds or invalid runs.
     fn notes(&self) -> Vec<String> {
-        let unoptimised = Vec::from_iter(self.first_run.unoptimised.iter().map(String::as_str));
-        let mut notes =
-            Vec::from_iter(build::warning(&unoptimised).map(|it| format!("NO MEASUREMENT: {it}")));
+        let warning = build::warning(&self.first_run.unoptimised);
+        let mut notes = Vec::from_iter(warning.map(|it| format!("NO MEASUREMENT: {it}")));
         let rounds = self
             .result
             .tried
             .iter()
             .map(|it| &it.rounds)
+            .chain(self.result.omissions.iter().map(|it| &it.rounds))
             .chain([&self.result.confirmation]);
         let runs = Vec::from_iter(rounds.flat_map(|it| it.side(0).chain(it.side(1))));
         let verdicts = runs.iter().flat_map(|it| &it.verdict);
@@ -230,36 +287,32 @@ impl<'a> Advice<'a> {
         notes
     }
 
-    /// Maps the key of each recommended setting to its value, and to the rounds in which its candidate won. If several
-    /// winners set the same key, the last one counts.
+    /// Maps the key of each recommended setting to its value, and to the rounds that prove its own gain. These are the
+    /// rounds of its omission test, or those of the confirmation if it is the only setting.
     fn recommended(&self) -> BTreeMap<&str, (&str, &Rounds)> {
-        let won = self
-            .result
-            .tried
-            .iter()
-            .filter(|it| self.result.is_confirmed && it.outcome == Outcome::Won);
-        won.flat_map(|it| {
-            it.candidate
+        let result = &self.result;
+        let winners = result.winners.iter().filter(|_| result.is_confirmed);
+        let with_rounds = winners.map(|setting| {
+            let test = result
+                .omissions
                 .iter()
-                .map(|(key, value)| (&key[..], (&value[..], &it.rounds)))
-        })
-        .collect()
+                .find(|it| it.setting == *setting && result.winners.len() > 1);
+            (
+                &setting.0[..],
+                (
+                    &setting.1[..],
+                    test.map_or(&result.confirmation, |it| &it.rounds),
+                ),
+            )
+        });
+        with_rounds.collect()
     }
 
-    /// Returns the new profile as TOML. It extends the profile that the runs used, and adds the user's `--set` values
-    /// and the recommended settings.
-    fn profile(&self) -> String {
-        let nodes = &self.options.run.nodes;
-        let parent = nodes.profile.as_deref().unwrap_or("base");
-        // Make the path of the parent profile absolute. The server would resolve a relative path from the directory of
-        // the new profile.
-        let file = Path::new(parent)
-            .canonicalize()
-            .ok()
-            .filter(|it| it.is_file());
-        let parent = file.map_or(parent.to_owned(), |it| it.display().to_string());
+    /// Returns the new profile as TOML. It has the settings of `start`, the user's `--set` values and the recommended
+    /// settings.
+    fn profile(&self, start: &StartingProfile) -> String {
         let mut lines = vec![
-            "# Found by `loadgen tune` on one node. Each gain is on top of earlier ones."
+            "# Found by `loadgen tune` on one node. Each gain is against leaving that setting out."
                 .to_owned(),
         ];
         lines.extend(
@@ -267,33 +320,22 @@ impl<'a> Advice<'a> {
                 .map(|it| format!("# Together: {it}")),
         );
         lines.extend(self.notes().iter().map(|it| format!("# Note: {it}")));
-        lines.push(format!("extends = {}\n\n[node]", toml::Value::from(parent)));
-        let user_settings = nodes
-            .set
-            .iter()
-            .map(|(key, value)| (&key[..], (&value[..], "from --set".to_owned())));
+        let line = |key: &str, value: &str, comment| ProfileLine {
+            key: key.to_owned(),
+            value: value.to_owned(),
+            comment,
+        };
+        let given = self.options.run.nodes.set.iter();
+        let given = given.map(|(key, value)| line(key, value, "from --set".to_owned()));
         let won = self
             .recommended()
             .into_iter()
             .map(|(key, (value, rounds))| {
                 let gain = change_text(rounds, self.goal).unwrap_or_default();
-                (
-                    key,
-                    (
-                        value,
-                        format!(
-                            "gain: {gain}; cost: {}",
-                            costs(rounds, hidden_cost(key, value))
-                        ),
-                    ),
-                )
+                let cost = costs(rounds, hidden_cost(key, value));
+                line(key, value, format!("gain: {gain}; cost: {cost}"))
             });
-        for (key, (value, why)) in BTreeMap::from_iter(user_settings.chain(won)) {
-            let value = value
-                .parse()
-                .map_or_else(|_| value.into(), toml::Value::Integer);
-            lines.push(format!("{key} = {value}  # {why}"));
-        }
+        lines.push(start.text_with(given.chain(won)));
         lines.join("\n")
     }
 
@@ -301,6 +343,11 @@ impl<'a> Advice<'a> {
         let tried = self.result.tried.iter().map(|it| {
             let settings = BTreeMap::from_iter(it.candidate.clone());
             json!({"settings": settings, "result": it.outcome, "ratio": it.rounds.ratio(self.goal)})
+        });
+        let omitted = self.result.omissions.iter().map(|it| {
+            let (key, value) = &it.setting;
+            let ratio = it.rounds.ratio(self.goal);
+            json!({"key": key, "value": value, "kept": it.is_kept, "ratio": ratio})
         });
         let settings = self
             .recommended()
@@ -313,6 +360,8 @@ impl<'a> Advice<'a> {
             "settings": BTreeMap::from_iter(settings),
             "confirmation": self.result.confirmation.ratio(self.goal),
             "tried": Vec::from_iter(tried),
+            "omitted": Vec::from_iter(omitted),
+            "overridden_by_config": self.overridden_keys(),
             "missed": self.missed_objectives(),
             "notes": self.notes(),
         })
@@ -358,30 +407,27 @@ mod tests {
     use clap::Parser;
 
     #[test]
-    fn a_profile_has_what_was_given_and_the_last_winner_of_each_key() {
+    fn a_profile_has_what_was_given_and_what_has_won() {
         let line = "loadgen tune --data d --goal latency --profile vm \
             --set a.b=8MiB --set a.c=1 --slo p99=1ms";
         let LoadgenCommand::Tune(options) = Arguments::parse_from(line.split(' ')).verb else {
             unreachable!("`tune` was typed");
         };
-        let tried = [
-            ("2", Outcome::Won),
-            ("3", Outcome::Won),
-            ("4", Outcome::NoGain),
-        ];
-        let tried = tried.map(|(value, outcome)| CandidateResult {
-            candidate: vec![("a.c".to_owned(), value.to_owned())],
-            rounds: Rounds::default(),
-            outcome,
-        });
         let result = SearchResult {
-            tried: tried.into(),
+            winners: vec![("a.c".to_owned(), "3".to_owned())],
             is_confirmed: true,
             ..SearchResult::default()
         };
-        let advice = Advice::new(&options, SavedRun::of(&report()), result);
+        let (config, start) = (
+            NodeConfig::default(),
+            StartingProfile::read(Some("vm"), None).unwrap(),
+        );
+        let advice = Advice::new(&options, &config, SavedRun::of(&report()), result);
         let expected = "extends = 'vm'\n[node]\na.b = '8MiB'\na.c = 3";
-        assert_eq!(advice.profile().parse::<toml::Table>(), expected.parse());
+        assert_eq!(
+            advice.profile(&start).parse::<toml::Table>(),
+            expected.parse()
+        );
         assert_eq!(advice.missed_objectives(), ["p99 is 4.8 ms (p99=1ms)"]);
     }
 }

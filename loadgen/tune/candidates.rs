@@ -5,6 +5,7 @@ use super::search::Candidate;
 use super::site::Site;
 use crate::console::Console;
 use crate::failure::Failure;
+use crate::plan::condition::{Figure, Metric};
 use crate::plan::nodes::Setting;
 use crate::plan::tune::{Goal, Tuning};
 use crate::reports::report_text::count;
@@ -21,6 +22,13 @@ const SPARES: &str = "log.spares";
 /// One candidate limits the node to this percentage of the disk's IOPS and bandwidth. A node that is allowed the full
 /// 100 % may still be throttled by the device.
 const REDUCED_LIMIT_PERCENT: u64 = 80;
+
+/// A limit of the disk is tried only if the load uses at least this fraction of it. The fraction is small because a
+/// load comes in bursts, for example during a checkpoint.
+const NEAR_SHARE_MIN: f64 = 0.25;
+
+/// A node counts this many bytes as one operation of `disk.iops`.
+const BYTES_PER_WRITE: f64 = 262_144.0;
 
 /// Returns the candidates that the user has given: one with the disk limits from `--iops` and `--bandwidth`, if any,
 /// and one for each value of `--try`.
@@ -50,9 +58,11 @@ pub(super) fn defaults(
 ) -> Result<Vec<Candidate>, Failure> {
     let mut candidates = Vec::new();
     if first_run.node_settings.contains_key(IOPS) {
-        let (iops, bandwidth) = disk_limits(tuning, site, console)?;
-        let at_percent =
-            |percent| limits_candidate(Some(iops * percent / 100), Some(bandwidth * percent / 100));
+        let (iops, bandwidth) = disk_limits(tuning, site, first_run, console)?;
+        let at_percent = |percent| {
+            let reduced = |limit: u64| limit * percent / 100;
+            limits_candidate(iops.map(reduced), bandwidth.map(reduced))
+        };
         candidates.extend([100, REDUCED_LIMIT_PERCENT].map(at_percent));
     } else {
         console.print_status(
@@ -108,24 +118,69 @@ pub(super) fn hidden_cost(key: &str, value: &str) -> Option<&'static str> {
     }
 }
 
-/// Returns the disk's IOPS and its bandwidth in bytes per second. Measures the disk unless the user has given both.
-fn disk_limits(tuning: &Tuning, site: &Site, console: Console) -> Result<(u64, u64), Failure> {
-    if let Some(given) = tuning.iops.zip(tuning.bandwidth) {
-        return Ok(given);
+/// Returns the limits to try for the disk's IOPS, and for its bandwidth in bytes per second. Measures the disk unless
+/// the user has given both.
+///
+/// A measured rate is left out if it is no limit of the disk, or if the load does not come near it. It could then win
+/// only by chance, and would throttle the node once the load has grown.
+fn disk_limits(
+    tuning: &Tuning,
+    site: &Site,
+    first_run: &SavedRun,
+    console: Console,
+) -> Result<(Option<u64>, Option<u64>), Failure> {
+    if tuning.iops.is_some() && tuning.bandwidth.is_some() {
+        return Ok((tuning.iops, tuning.bandwidth));
     }
-    let (iops, bandwidth) = site.measure_disk()?;
+    let disk = site.measure_disk()?;
+    let (writes, mebibytes) = (count(disk.iops), count(disk.bandwidth_bytes >> 20));
     console.print_status(&format!(
-        "disk     {} writes and {} MiB a second",
-        count(iops),
-        count(bandwidth >> 20)
+        "disk     {writes} writes and {mebibytes} MiB a second"
     ));
     console.print_status(
         "note     a volume with burst credit looks faster than it is: give --iops and --bandwidth",
     );
+    let (used_iops, used_bytes) = disk_usage(first_run);
+    let relevant = |key: &str, rate: u64, is_limit: Option<bool>, used: f64| {
+        let reason = match is_limit {
+            Some(false) => "the measurement found no limit",
+            Some(true) | None if used < rate as f64 * NEAR_SHARE_MIN => {
+                "the load is far below the limit"
+            }
+            Some(true) | None => return Some(rate),
+        };
+        console.print_status(&format!("note     {key} is not tried: {reason}"));
+        None
+    };
     Ok((
-        tuning.iops.unwrap_or(iops),
-        tuning.bandwidth.unwrap_or(bandwidth),
+        tuning
+            .iops
+            .or_else(|| relevant(IOPS, disk.iops, disk.iops_is_limit, used_iops)),
+        tuning.bandwidth.or_else(|| {
+            relevant(
+                BANDWIDTH,
+                disk.bandwidth_bytes,
+                disk.bandwidth_is_limit,
+                used_bytes,
+            )
+        }),
     ))
+}
+
+/// Estimates how many disk writes per second `run` has made at most, and returns that with its bytes per second.
+///
+/// A node does not report its writes. But each write of the log holds at least one command, and large amounts count as
+/// one write for each `BYTES_PER_WRITE`.
+fn disk_usage(run: &SavedRun) -> (f64, f64) {
+    let per_s = |kind| {
+        run.figure(Figure::Of(Metric::Throughput), kind)
+            .unwrap_or(0.0)
+    };
+    // If the kernel does not count written bytes, no limit can be ruled out.
+    let bytes = run
+        .figure(Figure::Written, None)
+        .map_or(f64::INFINITY, |it| it * per_s(None));
+    (per_s(Some("write")) + bytes / BYTES_PER_WRITE, bytes)
 }
 
 /// Returns a candidate that sets the given disk limits. It is empty if both are `None`.
@@ -133,4 +188,21 @@ fn limits_candidate(iops: Option<u64>, bandwidth: Option<u64>) -> Candidate {
     let both = [(IOPS, iops), (BANDWIDTH, bandwidth)].into_iter();
     both.filter_map(|(key, it)| Some((key.to_owned(), it?.to_string())))
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::reports::report::tests::report;
+
+    #[test]
+    fn the_disk_usage_counts_commands_and_large_writes() {
+        let mut report = report();
+        report.operations.write.as_mut().unwrap().per_s = 1_000.0;
+        report.log_bytes_per_operation = Some(BYTES_PER_WRITE / 2.0);
+        assert_eq!(
+            disk_usage(&SavedRun::of(&report)),
+            (1_500.0, 500.0 * BYTES_PER_WRITE)
+        );
+    }
 }

@@ -5,10 +5,15 @@
 //! until it has won or lost. A *round* is one run of each of two *sides*: side 0 without the new settings, and side 1
 //! with them. The *gain* is the factor by which side 1 is better.
 //!
-//! Among many candidates, some will win by chance, so the trials prove nothing. The search therefore ends with a
-//! *confirmation*: new rounds that compare the starting settings with all winners combined. The number of these rounds
-//! does not depend on their results. The whole 95 % confidence interval must show a gain, so useless settings are
-//! confirmed in at most about 2.5 % of searches.
+//! Among many candidates, some will win by chance, so the trials prove nothing. Two more stages follow, in new rounds:
+//!
+//! 1. Each winning setting gets an *omission test*, which compares all winners with all winners but this one. Without
+//!    these tests, one true gain would carry all chance winners through the next stage.
+//! 2. The *confirmation* compares the starting settings with the winners that are left. If only one is left, this is
+//!    its omission test too.
+//!
+//! In both stages, the number of rounds does not depend on their results, and the whole 95 % confidence interval must
+//! show a gain. So a useless setting passes in at most about 2.5 % of its tests.
 
 use crate::failure::Failure;
 use crate::plan::condition::{Condition, Figure, Metric};
@@ -31,10 +36,12 @@ const LOSSES_TO_REJECT: usize = 2;
 /// The smallest number of rounds for which a confidence interval can be computed.
 pub(super) const ROUNDS_MIN: usize = 2;
 
-/// The maximum number of rounds that are reserved for the confirmation before the trials begin.
-const RESERVED_ROUNDS_MAX: usize = 6;
-/// The maximum number of rounds that the confirmation runs. It can exceed its reserve if the trials leave time unused.
-const CONFIRMATION_ROUNDS_MAX: usize = 10;
+/// The number of rounds that the trials leave for each omission test and for the confirmation. Together, these reserves
+/// take at most half of the time.
+const RESERVED_ROUNDS: usize = 6;
+/// The maximum number of rounds of an omission test or of the confirmation. They can exceed their reserve if the trials
+/// leave time unused.
+const TEST_ROUNDS_MAX: usize = 10;
 
 /// Settings that are tried together.
 pub(super) type Candidate = Vec<Setting>;
@@ -44,6 +51,8 @@ pub(super) type Candidate = Vec<Setting>;
 pub(super) enum Stage<'a> {
     /// The trial of one candidate: its number, counted from 1, and its settings.
     Trial(usize, &'a [Setting]),
+    /// The omission test of one setting.
+    Omission(&'a Setting),
     Confirmation,
 }
 
@@ -88,11 +97,23 @@ pub(super) struct CandidateResult {
     pub(super) outcome: Outcome,
 }
 
+/// The omission test of one setting that had won its trial.
+#[derive(Debug)]
+pub(super) struct OmissionResult {
+    pub(super) setting: Setting,
+    /// Side 0 lacks the setting. There are no rounds if time ran out.
+    pub(super) rounds: Rounds,
+    pub(super) is_kept: bool,
+}
+
 #[derive(Debug, Default)]
 pub(super) struct SearchResult {
     pub(super) tried: Vec<CandidateResult>,
+    pub(super) omissions: Vec<OmissionResult>,
+    /// The settings that went into the confirmation, each key once.
+    pub(super) winners: Vec<Setting>,
     pub(super) confirmation: Rounds,
-    /// Whether the confirmation succeeded, so that the winning candidates are recommended.
+    /// Whether the confirmation succeeded, so that `winners` are recommended.
     pub(super) is_confirmed: bool,
 }
 
@@ -104,8 +125,22 @@ pub(super) struct Search<'a> {
 }
 
 /// Returns the number of rounds that a search with this many candidates typically takes.
-pub(super) const fn typical_rounds(candidates: usize) -> usize {
-    candidates * (WINS_TO_ACCEPT + LOSSES_TO_REJECT) / 2 + RESERVED_ROUNDS_MAX
+pub(super) fn typical_rounds(candidates: usize) -> usize {
+    candidates * (WINS_TO_ACCEPT + LOSSES_TO_REJECT) / 2
+        + RESERVED_ROUNDS * test_count(candidates.min(2))
+}
+
+/// Returns the number of omission tests and confirmations that this many winning settings need at most.
+const fn test_count(settings: usize) -> usize {
+    if settings > 1 { settings + 1 } else { 1 }
+}
+
+/// Returns `settings` with those of `candidate` in place of earlier values of the same keys.
+fn combined(settings: &[Setting], candidate: &[Setting]) -> Vec<Setting> {
+    let others = settings
+        .iter()
+        .filter(|(key, _)| candidate.iter().all(|it| it.0 != *key));
+    others.chain(candidate).cloned().collect()
 }
 
 /// Formats settings as `key=value`, separated by spaces.
@@ -118,32 +153,48 @@ impl<'a> Search<'a> {
         Self { goal, slo }
     }
 
-    /// Runs the trial of each candidate in order, and then the confirmation if any candidate has won.
+    /// Runs the trial of each candidate in order. If any has won, then runs the omission tests and the confirmation.
     pub(super) fn run(
         &self,
         candidates: &[Candidate],
         runner: &mut impl RoundRunner,
     ) -> Result<SearchResult, Failure> {
-        let reserve = (runner.rounds_left() / 2).clamp(ROUNDS_MIN, RESERVED_ROUNDS_MAX);
-        let (mut result, mut best) = (SearchResult::default(), Vec::new());
+        let mut result = SearchResult::default();
+        self.run_trials(candidates, &mut result, runner)?;
+        self.run_omission_tests(&mut result, runner)?;
+        if !result.winners.is_empty() {
+            let count = runner.rounds_left().clamp(ROUNDS_MIN, TEST_ROUNDS_MAX);
+            let rounds = Rounds::run(runner, Stage::Confirmation, [&[], &result.winners], count)?;
+            result.is_confirmed = self.is_gain_proven(&rounds) && !self.is_harmful(&rounds);
+            result.confirmation = rounds;
+        }
+        Ok(result)
+    }
+
+    fn run_trials(
+        &self,
+        candidates: &[Candidate],
+        result: &mut SearchResult,
+        runner: &mut impl RoundRunner,
+    ) -> Result<(), Failure> {
+        let reserve_max = (runner.rounds_left() / 2).max(ROUNDS_MIN);
         for (candidate, number) in candidates.iter().cloned().zip(1..) {
-            let (combined, mut rounds) = ([&best[..], &candidate].concat(), Rounds::default());
+            let (with_candidate, mut rounds) =
+                (combined(&result.winners, &candidate), Rounds::default());
+            let reserve = (RESERVED_ROUNDS * test_count(with_candidate.len())).min(reserve_max);
             let outcome = loop {
                 if let Some(outcome) =
                     self.outcome(&rounds, runner.rounds_left().saturating_sub(reserve))
                 {
                     break outcome;
                 }
-                if !rounds.run_round(
-                    runner,
-                    Stage::Trial(number, &candidate),
-                    [&best, &combined],
-                )? {
+                let sides = [&result.winners[..], &with_candidate];
+                if !rounds.run_round(runner, Stage::Trial(number, &candidate), sides)? {
                     break Outcome::Unfinished;
                 }
             };
             if outcome == Outcome::Won {
-                best = combined;
+                result.winners = with_candidate;
             }
             result.tried.push(CandidateResult {
                 candidate,
@@ -151,25 +202,62 @@ impl<'a> Search<'a> {
                 outcome,
             });
         }
-        if best.is_empty() {
-            return Ok(result);
-        }
-        let rounds = &mut result.confirmation;
-        for done in 0..runner
-            .rounds_left()
-            .clamp(ROUNDS_MIN, CONFIRMATION_ROUNDS_MAX)
-        {
-            let is_out_of_time = done >= ROUNDS_MIN && runner.rounds_left() == 0;
-            if is_out_of_time || !rounds.run_round(runner, Stage::Confirmation, [&[], &best])? {
+        Ok(())
+    }
+
+    /// Tests the winners one by one, and removes each that shows no gain before the next is tested. Two settings that
+    /// can replace each other therefore do not both fail.
+    ///
+    /// The setting with the smallest gain in its trial goes first, because it is the most likely chance winner. If time
+    /// is short, it is removed without a test.
+    fn run_omission_tests(
+        &self,
+        result: &mut SearchResult,
+        runner: &mut impl RoundRunner,
+    ) -> Result<(), Failure> {
+        let trial_gain = |setting: &Setting| {
+            let trial = result
+                .tried
+                .iter()
+                .rfind(|it| it.outcome == Outcome::Won && it.candidate.contains(setting));
+            trial
+                .and_then(|it| it.rounds.ratio(self.goal))
+                .map_or(1.0, |it| self.goal.gain(it.ratio))
+        };
+        // Among the settings of one candidate, the first is the most important, so it is tested last.
+        let mut untested = Vec::from_iter(result.winners.iter().rev().cloned());
+        untested.sort_by(|a, b| trial_gain(a).total_cmp(&trial_gain(b)));
+        for (index, setting) in untested.iter().enumerate() {
+            if result.winners.len() == 1 {
                 break;
             }
+            let tests_left = untested.len() - index + 1;
+            let count = (runner.rounds_left() / tests_left).min(TEST_ROUNDS_MAX);
+            let others = Vec::from_iter(result.winners.iter().filter(|it| *it != setting).cloned());
+            let rounds = match count < ROUNDS_MIN {
+                true => Rounds::default(),
+                false => Rounds::run(
+                    runner,
+                    Stage::Omission(setting),
+                    [&others, &result.winners],
+                    count,
+                )?,
+            };
+            let is_kept = self.is_gain_proven(&rounds);
+            if !is_kept {
+                result.winners = others;
+            }
+            result.omissions.push(OmissionResult {
+                setting: setting.clone(),
+                rounds,
+                is_kept,
+            });
         }
-        result.is_confirmed = self.is_gain_proven(rounds) && !self.is_harmful(rounds);
-        Ok(result)
+        Ok(())
     }
 
     /// Returns the outcome of a candidate after `rounds`, or `None` if another round is needed to decide. `rounds_left`
-    /// excludes the rounds that are reserved for the confirmation.
+    /// excludes the rounds that are reserved for the later stages.
     fn outcome(&self, rounds: &Rounds, rounds_left: usize) -> Option<Outcome> {
         let count = rounds.0.len();
         if count < ROUNDS_MIN {
@@ -227,6 +315,23 @@ impl<'a> Search<'a> {
 }
 
 impl Rounds {
+    /// Runs `count` rounds. Stops early if a round does not finish, or if time runs out after `ROUNDS_MIN` rounds.
+    fn run(
+        runner: &mut impl RoundRunner,
+        stage: Stage<'_>,
+        sides: [&[Setting]; 2],
+        count: usize,
+    ) -> Result<Self, Failure> {
+        let mut rounds = Self::default();
+        for done in 0..count {
+            let is_out_of_time = done >= ROUNDS_MIN && runner.rounds_left() == 0;
+            if is_out_of_time || !rounds.run_round(runner, stage, sides)? {
+                break;
+            }
+        }
+        Ok(rounds)
+    }
+
     /// Returns the runs of side 0 or 1, one per round.
     pub(super) fn side(&self, side: usize) -> impl Iterator<Item = &SavedRun> {
         self.0.iter().map(move |it| &it[side])
@@ -312,19 +417,65 @@ mod tests {
         }
     }
 
-    /// Returns how many of 200 searches recommend a change. `effects` has the p99 factor of each candidate.
-    fn count_confirmed(effects: [&str; 5], rounds_left: usize, slo: &[Condition]) -> usize {
-        let candidates = effects.map(|it| vec![("key".to_owned(), it.to_owned())]);
-        let is_recommended = |seed: &u64| {
+    /// Returns the values that each of 200 searches recommends. `effects` has the p99 factor of each candidate.
+    fn recommendations(
+        effects: &[&str],
+        rounds_left: usize,
+        slo: &[Condition],
+    ) -> Vec<Vec<String>> {
+        let candidate =
+            |(key, effect): (usize, &&str)| vec![(key.to_string(), (*effect).to_owned())];
+        let candidates = Vec::from_iter(effects.iter().enumerate().map(candidate));
+        let recommend = |seed| {
             let mut noise = NoisyRunner {
-                random: Random::new(*seed),
+                random: Random::new(seed),
                 run: SavedRun::of(&report()),
                 rounds_left,
             };
-            let result = Search::new(Figure::Of(Metric::P99), slo).run(&candidates, &mut noise);
-            result.unwrap().is_confirmed
+            let result = Search::new(Figure::Of(Metric::P99), slo)
+                .run(&candidates, &mut noise)
+                .unwrap();
+            Vec::from_iter(
+                result
+                    .winners
+                    .into_iter()
+                    .filter(|_| result.is_confirmed)
+                    .map(|it| it.1),
+            )
         };
-        (0..200).filter(is_recommended).count()
+        (0..200).map(recommend).collect()
+    }
+
+    fn count_confirmed(effects: [&str; 5], rounds_left: usize, slo: &[Condition]) -> usize {
+        recommendations(&effects, rounds_left, slo)
+            .iter()
+            .filter(|it| !it.is_empty())
+            .count()
+    }
+
+    #[test]
+    fn a_true_gain_does_not_carry_the_chance_winners() {
+        let effects = ["1", "1", "1", "0.2", "1", "1", "1"];
+        let found = recommendations(&effects, typical_rounds(effects.len()), &[]);
+        let exact = found.iter().filter(|it| *it == &["0.2"]).count();
+        assert!(exact >= 180, "{exact} of 200");
+    }
+
+    #[test]
+    fn two_true_gains_are_both_kept() {
+        let found = recommendations(&["0.3", "1", "0.2"], typical_rounds(3), &[]);
+        let exact = found.iter().filter(|it| *it == &["0.3", "0.2"]).count();
+        assert!(exact >= 150, "{exact} of 200");
+    }
+
+    #[test]
+    fn a_later_winner_replaces_the_earlier_value_of_its_key() {
+        let setting = |key: &str, value: &str| (key.to_owned(), value.to_owned());
+        let both = combined(
+            &[setting("a", "1"), setting("b", "1")],
+            &[setting("a", "2")],
+        );
+        assert_eq!(settings_text(&both), "b=1 a=2");
     }
 
     #[test]

@@ -1,9 +1,9 @@
 //! Performs the benchmark runs of `loadgen tune`, and divides the available time among them.
 //!
-//! The search has three stages. The first run measures the starting settings. Then each *candidate*, a change of
-//! settings that may make the node faster, gets a *trial*. Finally, the *confirmation* compares all accepted changes
-//! with the starting settings. Trials and the confirmation consist of *rounds*: one run without the change, and one
-//! with it.
+//! The first run measures the starting settings. Then each *candidate*, a change of settings that may make the node
+//! faster, gets a *trial*. Each accepted setting gets an *omission test*, in which it is left out. Finally, the
+//! *confirmation* compares the remaining settings with the starting ones. These stages consist of *rounds*: one run
+//! without the change, and one with it.
 //!
 //! A new node first fills its preallocated log files with zeros. On a slow disk, that takes much longer than a run. So
 //! where possible, a run keeps the data directory of the previous run, and only restarts the node.
@@ -28,8 +28,14 @@ use std::time::Duration;
 pub(super) const START_FOLDER: &str = "start";
 pub(super) const CONFIRMATION_FOLDER: &str = "confirmation";
 const TRIALS_FOLDER: &str = "trials";
+const OMISSIONS_FOLDER: &str = "omissions";
 /// The folders of the report directory, one for each stage of the search.
-pub(super) const FOLDERS: [&str; 3] = [START_FOLDER, TRIALS_FOLDER, CONFIRMATION_FOLDER];
+pub(super) const FOLDERS: [&str; 4] = [
+    START_FOLDER,
+    TRIALS_FOLDER,
+    OMISSIONS_FOLDER,
+    CONFIRMATION_FOLDER,
+];
 
 /// The lower limit of `load_duration`. If time is short, fewer candidates are tried instead of shortening the runs
 /// further.
@@ -218,6 +224,10 @@ impl RoundRunner for Trials<'_> {
             Stage::Trial(trial, candidate) => (
                 format!("{TRIALS_FOLDER}/{trial}"),
                 format!("try {trial:<4} {}", settings_text(candidate)),
+            ),
+            Stage::Omission((key, value)) => (
+                format!("{OMISSIONS_FOLDER}/{key}"),
+                format!("omit     {key}={value}, to see whether it is missed"),
             ),
             Stage::Confirmation => (
                 CONFIRMATION_FOLDER.to_owned(),

@@ -101,6 +101,7 @@ mod kept;
 mod keyed;
 mod kv_programs;
 mod kv_revisions;
+mod large_loads;
 mod lock_guards;
 mod lock_histories;
 mod lock_wrapper;

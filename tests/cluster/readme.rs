@@ -99,8 +99,8 @@ fn three_nodes_are_deployed_and_checked_as_readme_says() {
     take_turn();
     let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let (here, ports) = (directory.path(), Port::draw(3).unwrap());
-    let [deploy, _, tune] = blocks(README, "console")[..] else {
-        panic!("README shows three uses");
+    let [deploy, _, _, tune] = blocks(README, "console")[..] else {
+        panic!("README shows four uses");
     };
     let [format, start] = commands(deploy, "n1$ ")[..] else {
         panic!("each node needs two commands");
@@ -137,4 +137,15 @@ fn the_benchmark_runs_as_readme_says() {
     let printed = run(&script, directory.path(), &[0, 11]);
     assert_resembles(&printed, benchmark);
     assert!(printed.contains("each applied exactly once"), "{printed}");
+}
+
+#[test]
+fn scaling_is_measured_as_readme_says() {
+    take_turn();
+    assert_eq!(generator().parent(), Path::new(MARGAY).parent());
+    let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    let scale = blocks(README, "console")[2];
+    let script = commands(scale, "$ ").join("\n").replace(DATA, ".");
+    let script = format!("{script} --shards 1 --warmup 0s --duration 1s");
+    assert_resembles(&run(&script, directory.path(), &[0]), scale);
 }

@@ -7,22 +7,22 @@ use crate::open_loop::generator;
 use serde_json::Value;
 use std::fs;
 use std::path::PathBuf;
-use std::process::Command;
+use std::process::{Command, Output};
 use tempfile::TempDir;
 
-const USAGE: i32 = 2;
-const LIMIT_MISSED: i32 = 10;
+pub(crate) const USAGE: i32 = 2;
+pub(crate) const LIMIT_MISSED: i32 = 10;
 /// What an open loop ends with instead, if the machine made the generator late.
-const INVALID: i32 = 11;
+pub(crate) const INVALID: i32 = 11;
 
 /// A directory in which the generator is run.
-struct Desk {
+pub(crate) struct Desk {
     generator: PathBuf,
     directory: TempDir,
 }
 
 impl Desk {
-    fn new() -> Self {
+    pub(crate) fn new() -> Self {
         take_turn();
         Self {
             generator: generator(),
@@ -30,17 +30,32 @@ impl Desk {
         }
     }
 
-    fn path(&self, name: &str) -> PathBuf {
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
         self.directory.path().join(name)
     }
 
-    /// Demands one of these exit codes. Returns the object that was printed, or null.
-    fn run(&self, line: &str, exits: &[i32]) -> Value {
+    /// Requires one of these exit codes. Returns the object that was printed, or null.
+    pub(crate) fn run(&self, line: &str, exits: &[i32]) -> Value {
+        Self::parse(&self.output(line), exits)
+    }
+
+    /// Requires one of these exit codes, and returns the standard error.
+    pub(crate) fn said(&self, line: &str, exits: &[i32]) -> String {
+        let output = self.output(line);
+        Self::parse(&output, exits);
+        String::from_utf8_lossy(&output.stderr).into_owned()
+    }
+
+    pub(crate) fn output(&self, line: &str) -> Output {
         let mut command = Command::new(&self.generator);
         command.args(line.split(' ')).current_dir(&self.directory);
         // Its nodes inherit this. A busy disk may not fill spares of the default size while the generator waits.
         command.env("MARGAY_LOG_SEGMENT_BYTES", "8388608");
-        let output = command.output().expect("it was built");
+        command.output().expect("it was built")
+    }
+
+    /// Requires that `output` has one of these exit codes. Returns the object that was printed, or null.
+    pub(crate) fn parse(output: &Output, exits: &[i32]) -> Value {
         assert!(
             output.status.code().is_some_and(|it| exits.contains(&it)),
             "{output:?}"

@@ -87,6 +87,8 @@ const CONFINED: [Confined; 13] = [
         word: "UNIX_EPOCH",
         places: &[
             "loadgen/latency/interval_log.rs",
+            // `--start-at`, by which generators on several hosts begin together.
+            "loadgen/plan/part.rs",
             "src/command/terminal/quantity.rs",
             // `cluster.found_until`, which only permits a bootstrap.
             "src/node/config/services.rs",

@@ -189,7 +189,9 @@ const ROOMS: [Room; 69] = [
     room(
         "loadgen",
         "studies",
-        &["run", "reports", "servers", "plan", "options", "*"],
+        &[
+            "run", "load", "reports", "servers", "host", "latency", "plan", "options", "*",
+        ],
     ),
     room(
         "loadgen",
@@ -221,12 +223,12 @@ const ROOMS: [Room; 69] = [
         "loadgen",
         "tune",
         &[
-            "studies", "run", "reports", "servers", "plan", "options", "*",
+            "studies", "run", "reports", "servers", "host", "plan", "options", "*",
         ],
     ),
     room("loadgen", "checks", &["servers", "options", "*"]),
     room("loadgen", "servers", &["plan", "options", "*"]),
-    room("loadgen", "host", &["latency", "options", "*"]),
+    room("loadgen", "host", &["latency", "plan", "options", "*"]),
     room("loadgen", "latency", &["plan"]),
     room("loadgen", "plan", &[]),
     room("loadgen", "options", &["plan"]),

@@ -1,12 +1,13 @@
 """The rows that the documents show of what `measure` has found, with their tables and targets."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
 from statistics import geometric_mean, median
 from textwrap import fill
 
 import pages
 from pages import Head, Row
-from picture import Curves
+
+Curves = Mapping[str, Sequence[Mapping[str, float]]]
 
 
 def summary(part, it):

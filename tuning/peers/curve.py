@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
-"""The latency of puts at rising rates, through a door and in etcd: the picture of README.md.
+"""The latency of puts at rising rates, through a door and in etcd: the picture of tuning/figures.md.
 
     cargo build --release -p margay -p loadgen
-    tuning/peers/curve.py --binaries target/release
+    tuning/peers/curve.py --binaries target/release --picture latency.svg
 
 The clusters are those of same_api.py. Puts arrive at random times, and a latency counts from the time at which its put
 was due. At each rate the two take turns. A side's curve ends before the first rate that it cannot keep up with.
@@ -11,7 +11,9 @@ was due. At each rate the two take turns. A side's curve ends before the first r
 import argparse
 import itertools
 import json
+import shutil
 import sys
+import tempfile
 from pathlib import Path
 from statistics import median
 
@@ -27,10 +29,11 @@ KEYS = 10_000
 DONE_SHARE_MIN = 0.95
 
 
-def once(options: argparse.Namespace, address: str, rate: int) -> dict[str, float]:
+def once(options: argparse.Namespace, address: str, rate: int, out: Path) -> dict[str, float]:
     words = (f"etcd {address} --keys {KEYS} --rate {rate} --arrival poisson --warmup 500ms "
              f"--duration {options.seconds}s --check -o json")
-    report = json.loads(run_to_end([Path(options.binaries) / "loadgen", *words.split()], LOAD_SECONDS_MAX))
+    command = [Path(options.binaries) / "loadgen", *words.split(), "--out", out]
+    report = json.loads(run_to_end(command, LOAD_SECONDS_MAX))
     puts = report["sides"][0]["rounds"][0]["operations"]
     return {"per_s": puts["per_s"], **{f"{rank}_us": puts["latency_us"][rank] for rank in ("p50", "p99")}}
 
@@ -39,15 +42,16 @@ def main() -> None:
     parser = parser_of(__doc__)
     parser.add_argument("--rounds", type=int, default=3, help="at each rate")
     parser.add_argument("--seconds", type=int, default=3, help="of each round")
+    parser.add_argument("--picture", type=Path, help="file for the chart that `loadgen report` draws")
     options = parser.parse_args()
     build("etcd")
-    with etcd_members() as members, door(options.binaries) as address:
+    with etcd_members() as members, door(options.binaries) as address, tempfile.TemporaryDirectory() as reports:
         sides = {"Margay": address, f"etcd {ETCD}": leader(members)}
         curves: dict[str, list[dict[str, float]]] = {name: [] for name in sides}
         for rate in RATES:
             rounds: dict[str, list[dict[str, float]]] = {name: [] for name in sides}
-            for _, name in itertools.product(range(options.rounds), sides):
-                rounds[name].append(once(options, sides[name], rate))
+            for number, name in itertools.product(range(options.rounds), sides):
+                rounds[name].append(once(options, sides[name], rate, Path(reports, name, str(rate), str(number))))
             for name, runs in rounds.items():
                 point = {"rate": rate, **{key: median(it[key] for it in runs) for key in runs[0]}}
                 print(name, json.dumps(point), flush=True)
@@ -55,6 +59,12 @@ def main() -> None:
                     curves[name].append(point)
                 else:
                     del sides[name]
+                    shutil.rmtree(Path(reports, name, str(rate)))
+        if options.picture:
+            folders = [Path(reports, name) for name, curve in curves.items() if curve]
+            run_to_end([Path(options.binaries) / "loadgen", "report", *folders, "--out", Path(reports, "page.md")],
+                       LOAD_SECONDS_MAX)
+            shutil.copy(Path(reports, "page-all-rates.svg"), options.picture)
     keep(options, curves)
 
 

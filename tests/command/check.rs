@@ -1,4 +1,5 @@
-//! `check config`: everything that is wrong is found at once, and nothing is started.
+//! `check config`: everything that is wrong is found at once, and nothing is started. It also accepts the cores that
+//! `check host` proposes.
 
 use super::settings::file;
 use super::{margay, margay_with, text};
@@ -216,4 +217,17 @@ fn a_file_in_another_encoding_is_named_and_nothing_is_missed_beside_it() {
     assert_eq!(run.exit, 3, "{run:?}");
     assert!(run.stdout.contains("save it as UTF-8"), "{run:?}");
     assert!(!run.stdout.contains("M125"), "{run:?}");
+}
+
+#[test]
+fn the_cores_that_check_host_proposes_are_accepted_by_a_node() {
+    let folder = tempfile::tempdir().unwrap();
+    let options = ["--profile", "laptop", "--data", text(folder.path())];
+    margay(&["format", "--data", text(folder.path())]).succeeds();
+    let check = |words: &[&str]| margay(&[&["check"], words, &options].concat());
+    let report: Value = serde_json::from_str(&check(&["host", "-o", "json"]).stdout).unwrap();
+    let cores = report["proposed_cores"]["value"].as_str().unwrap();
+    let line = format!("\nproposed: --cores {cores}\n");
+    assert!(check(&["host"]).stdout.contains(&line), "{report}");
+    check(&["config", "--cores", cores]).succeeds();
 }

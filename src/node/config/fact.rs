@@ -59,6 +59,7 @@ facts! {
     OpenFiles = "open_files", Form::Count;
     ClientsPerShard = "clients_per_shard", Form::Count;
     PortFree = "port_free", YES_OR_NO;
+    Somaxconn = "somaxconn", Form::Count;
     Memory = "memory", Form::Bytes;
     Swap = "swap", YES_OR_NO;
     Virtual = "virtual", YES_OR_NO;
@@ -70,7 +71,7 @@ facts! {
     NetworkInterrupts = "network_interrupts", Form::Count;
     NetworkLocal = "network_local", YES_OR_NO;
     FileSystem = "file_system", Form::Name;
-    Lazytime = "lazytime", Form::Choice(&["yes", "no", "unneeded"]);
+    Lazytime = "lazytime", Form::Choice(&["yes", "no", "unneeded", "ineffective"]);
     Nvme = "nvme", YES_OR_NO;
     WriteCache = "write_cache", Form::Choice(&["write back", "write through"]);
     Fua = "fua", YES_OR_NO;

@@ -1,17 +1,22 @@
 //! `margay check host`: compares this host, for example its kernel settings, with a *tuning profile*. A profile is a
-//! named set of node settings and of expectations about the host. The subcommand changes nothing.
+//! named set of node settings and of expectations about the host. The subcommand also proposes a value for `--cores`.
+//! It changes nothing.
 
-use super::report::{EXIT_CODES, Report, Verdict};
-use super::this_host::{profile_or_base, this_host};
+mod fix_script;
+mod proposed_cores;
+
+use super::report::{EXIT_CODES, Report};
+use super::this_host::{profile_or_base, shard_count_of, this_host};
 use crate::local::settings::{self, SettingOptions};
-use crate::terminal::shell_word::quoted;
 use crate::terminal::{Console, Globals, Outcome};
 use clap::Args;
+use fix_script::FixScript;
 use margay_node::config::Fact;
 use margay_node::runtime::try_io_uring;
+use proposed_cores::ProposedCores;
 use serde::Serialize;
 
-/// Compare this host with what a profile expects; changes nothing
+/// Compare this host with what a profile expects, and propose --cores; changes nothing
 #[derive(Args, Debug)]
 #[command(after_help = EXIT_CODES)]
 pub(super) struct CheckHost {
@@ -29,6 +34,8 @@ struct HostReport {
     #[serde(flatten)]
     report: Report,
     fix_script: Option<String>,
+    /// Null if the kernel does not show the topology of the cores.
+    proposed_cores: Option<ProposedCores>,
 }
 
 impl CheckHost {
@@ -42,7 +49,8 @@ impl CheckHost {
             layers.add_flag("data", "/proc/none".to_owned(), "--data");
         }
         let config = settings::resolve(console, &layers)?;
-        let mut host = this_host(&config, has_data.then_some(config.data.as_path()))?;
+        let data = has_data.then_some(config.data.as_path());
+        let mut host = this_host(&config, data)?;
         if let Some(folder) = host.directory.as_ref().filter(|_| !config.data.exists()) {
             let (data, folder) = (config.data.display(), folder.display());
             console.note(&format!(
@@ -53,52 +61,22 @@ impl CheckHost {
             Some(try_io_uring(host.shard_count).map_err(|error| error.to_string()));
         let is_wanted =
             |fact: Fact| !fact.needs_test_writes() && (has_data || fact != Fact::LogsFit);
-        let report = Report::new(&host, profile_or_base(&mut layers), is_wanted);
+        let profile = profile_or_base(&mut layers);
+        let report = Report::new(&host, profile, is_wanted);
         let exit = report.exit_code();
-        let fix_script = self.fix_script.then(|| build_fix_script(&report));
-        console.result(&HostReport { report, fix_script }, |it| {
-            it.fix_script.clone().unwrap_or_else(|| it.report.text())
+        let result = HostReport {
+            fix_script: self
+                .fix_script
+                .then(|| FixScript::build(&host, profile, &report)),
+            proposed_cores: ProposedCores::new(&host, &config, shard_count_of(data)?),
+            report,
+        };
+        console.result(&result, |it| {
+            let proposal = it.proposed_cores.as_ref().map(ProposedCores::text);
+            it.fix_script
+                .clone()
+                .unwrap_or_else(|| it.report.text_with(proposal))
         });
         Ok(exit)
     }
-}
-
-/// Returns a shell script for the checks that did not pass. The script describes each of them in comments. If a kernel
-/// setting can fix a check, the script also has the command that changes the setting.
-fn build_fix_script(report: &Report) -> String {
-    let mut lines = vec![
-        "#!/bin/sh".to_owned(),
-        shell_comment(&report.summary()),
-        shell_comment("Read this, then run it as root. What it changes lasts until the next boot."),
-        shell_comment(&margay_engine::codes::program::rename_commands(
-            "`margay generate systemd --tune` prints a unit that does it at each boot.",
-        )),
-        "set -eu".to_owned(),
-    ];
-    for row in report
-        .checks
-        .iter()
-        .filter(|row| row.result != Verdict::Passed)
-    {
-        let (check, required) = (row.check, &row.required);
-        let current = row.current.as_deref().unwrap_or("unknown");
-        lines.push(String::new());
-        lines.push(shell_comment(&format!(
-            "{check}: found {current}, required {required}"
-        )));
-        lines.extend(
-            row.notes()
-                .map(|(key, text)| shell_comment(&format!("{key}: {text}"))),
-        );
-        for (file, value) in &row.writes {
-            lines.push(format!("echo {} > {}", quoted(value), quoted(file)));
-        }
-    }
-    lines.join("\n")
-}
-
-/// Turns the text into a single comment line of a shell script. Text from a profile may contain line breaks, and the
-/// shell would run the further lines as commands.
-fn shell_comment(text: &str) -> String {
-    format!("# {}", text.replace(char::is_control, " "))
 }

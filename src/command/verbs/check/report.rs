@@ -100,6 +100,11 @@ impl Report {
     /// Formats the report. It consists of the table of checks, notes on the checks that did not pass, the profile's
     /// benchmark, and the summary.
     pub(super) fn text(&self) -> String {
+        self.text_with(None)
+    }
+
+    /// Like [`Self::text`], but inserts `section` after the notes.
+    pub(super) fn text_with(&self, section: Option<String>) -> String {
         let header = ["CHECK", "REQUIRED", "CURRENT", "SEVERITY", "PASSED"];
         let mut parts = vec![table(&header, self.checks.iter().map(Row::cells))];
         let mut notes = Vec::new();
@@ -116,6 +121,7 @@ impl Report {
         if !notes.is_empty() {
             parts.push(columns(notes.into_iter()));
         }
+        parts.extend(section);
         if let Some(Benchmark { run, compare }) = &self.proof {
             let compare = compare.as_deref().unwrap_or("the figures");
             parts.push(format!(

@@ -6,7 +6,7 @@ use crate::local::data_directory::{has_manifest, io_failure};
 use crate::local::identity::{self, fixed_shard_count};
 use margay_engine::codes::Failure;
 use margay_node::config::{Config, DirectIo, Driver, Fact, Layers, Profile};
-use margay_node::runtime::host::inspection::{HostRoot, InspectedHost};
+use margay_node::runtime::host::inspection::{HostRoot, InspectedHost, interfaces_of};
 use margay_node::runtime::{HostCores, ShardPlacement};
 use std::io::{self, ErrorKind};
 use std::path::{self, Path, PathBuf};
@@ -17,19 +17,11 @@ use std::path::{self, Path, PathBuf};
 /// If `data` is given, `log_space` in the result says whether the shards' logs fit on the disk. Neither io_uring nor
 /// the disk's speed is tested here, so `io_uring_test` and `disk_probe` are `None`.
 pub(super) fn this_host(config: &Config, data: Option<&Path>) -> Result<InspectedHost, Failure> {
-    let manifest = data
-        .filter(|data| has_manifest(data))
-        .map(identity::read)
-        .transpose()?;
     let cores = HostCores::detect();
     let ShardPlan {
         shards, disk_error, ..
-    } = ShardPlan::new(
-        config,
-        &cores,
-        manifest.as_ref().and_then(fixed_shard_count),
-    )
-    .map_err(|error| error.into_failure(&config.cores))?;
+    } = ShardPlan::new(config, &cores, shard_count_of(data)?)
+        .map_err(|error| error.into_failure(&config.cores))?;
     let pinned_cores = shards.iter().map(|shard| match shard {
         ShardPlacement::Core(core) => Some(*core),
         ShardPlacement::Anywhere => None,
@@ -44,6 +36,7 @@ pub(super) fn this_host(config: &Config, data: Option<&Path>) -> Result<Inspecte
         cores: pinned_cores.collect::<Option<_>>().unwrap_or(cores.allowed),
         shard_count: shards.len(),
         port: config.listen.port(),
+        interfaces: interfaces_of(config.listen.ip()),
         directory: directory.transpose()?,
         io_uring_test: None,
         disk_probe: None,
@@ -51,6 +44,13 @@ pub(super) fn this_host(config: &Config, data: Option<&Path>) -> Result<Inspecte
         reserved_descriptors: config.http_descriptors(),
         required_facts: required.into_iter().flatten().collect(),
     })
+}
+
+/// Returns the number of shards that a first start has fixed for the data directory `data`, if any.
+pub(super) fn shard_count_of(data: Option<&Path>) -> Result<Option<usize>, Failure> {
+    let formatted = data.filter(|data| has_manifest(data));
+    let manifest = formatted.map(identity::read).transpose()?;
+    Ok(manifest.as_ref().and_then(fixed_shard_count))
 }
 
 /// Returns the tuning profile (a set of expectations about the host) that the user chose. If there is none, adds the

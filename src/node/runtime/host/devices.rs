@@ -1,4 +1,4 @@
-//! Finds the file systems, disks and network cards that a node uses, by reading `/proc` and `/sys`.
+//! Finds the file systems and disks that a node uses, by reading `/proc` and `/sys`.
 //!
 //! A disk is identified by the path of its folder in sysfs.
 
@@ -207,26 +207,4 @@ fn mount_id(root: &HostRoot, path: &Path) -> Option<String> {
 fn has_name_prefix(disk: &str, prefixes: &[&str]) -> bool {
     let name = disk.rsplit('/').next().unwrap_or(disk);
     prefixes.iter().any(|prefix| name.starts_with(prefix))
-}
-
-/// Returns the I/O scheduler of a disk. The kernel lists all schedulers, and puts the active one in brackets.
-pub(super) fn scheduler(root: &HostRoot, disk: &str) -> Result<String, String> {
-    let all = root.text(&format!("{disk}/queue/scheduler"))?;
-    Ok(all.split(['[', ']']).nth(1).unwrap_or(&all).to_owned())
-}
-
-/// Returns the sysfs `device` links of the network cards that are not down. Bridges, bonds and the loopback interface
-/// are left out, because they have no such link.
-pub(super) fn network_cards(root: &HostRoot) -> Result<Vec<String>, String> {
-    let mut cards = Vec::new();
-    for name in root.names("/sys/class/net")? {
-        let card = format!("/sys/class/net/{name}/device");
-        if root.exists(&card) && root.text(&format!("/sys/class/net/{name}/operstate"))? != "down" {
-            cards.push(card);
-        }
-    }
-    if cards.is_empty() {
-        return Err("/sys/class/net has no network card that is up".to_owned());
-    }
-    Ok(cards)
 }

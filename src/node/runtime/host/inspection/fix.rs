@@ -4,9 +4,12 @@
 //! Each fix has advice for the operator. Some fixes also list writes to kernel files, but only for settings that a
 //! reboot resets. Changes that could lose data, kill a process or undo an administrator's restriction are left to the
 //! operator.
+//!
+//! The writes that move interrupts come from `InterruptPlan`, because they can be needed even while their check passes.
 
-use super::cores::{governor_file, idle_states, network_interrupts};
-use super::host::InspectedHost;
+use super::cores::{governor_file, idle_states};
+use super::disk_paths::scheduler_file;
+use super::host::{InspectedHost, LAZYTIME_INEFFECTIVE, SOMAXCONN};
 use crate::config::{Condition, Expectation, Fact};
 
 /// The remedy for a host check that failed.
@@ -21,7 +24,7 @@ pub struct Fix {
 impl Fix {
     /// Returns the fix for an expectation that `host` does not meet.
     pub fn new(host: &InspectedHost, expectation: &Expectation) -> Self {
-        let remedy = remedy(expectation.fact);
+        let remedy = specific_remedy(host, expectation.fact).unwrap_or(remedy(expectation.fact));
         let buffered_cause = host
             .disk_probe
             .as_ref()
@@ -49,16 +52,20 @@ impl Fix {
 /// Returns the writes to kernel files that would meet the expectation, or `None` if the operator must act.
 fn writes(host: &InspectedHost, expectation: &Expectation) -> Option<Vec<(String, String)>> {
     let (root, cores) = (&host.root, &host.cores);
-    let file_in_each = |folders: Vec<String>, name: &str| -> Vec<String> {
-        folders.iter().map(|it| format!("{it}/{name}")).collect()
-    };
-    let (files, value) = match (expectation.fact, &expectation.condition) {
+    let (files, value): (Vec<String>, String) = match (expectation.fact, &expectation.condition) {
         (Fact::Scheduler, Condition::Is(names)) => (
-            file_in_each(host.disks().ok()?, "queue/scheduler"),
+            host.disk_paths()
+                .ok()?
+                .iter()
+                .filter_map(|path| scheduler_file(root, path))
+                .collect(),
             names.first()?.clone(),
         ),
         (Fact::Governor, Condition::Is(names)) => (
-            cores.iter().copied().map(governor_file).collect(),
+            cores
+                .iter()
+                .filter_map(|core| governor_file(root, *core))
+                .collect(),
             names.first()?.clone(),
         ),
         (Fact::Wake, Condition::AtMost(bound_us, _)) => {
@@ -69,18 +76,8 @@ fn writes(host: &InspectedHost, expectation: &Expectation) -> Option<Vec<(String
                 "1".to_owned(),
             )
         }
-        (Fact::NetworkInterrupts, Condition::AtMost(..)) => {
-            let online = root.list("/sys/devices/system/cpu/online").ok()?;
-            let other_cores = online.iter().filter(|core| !cores.contains(core));
-            let other_cores: Vec<String> = other_cores.map(usize::to_string).collect();
-            if other_cores.is_empty() {
-                return None;
-            }
-            let folders = network_interrupts(root, cores).ok()?;
-            (
-                file_in_each(folders, "smp_affinity_list"),
-                other_cores.join(","),
-            )
+        (Fact::Somaxconn, Condition::AtLeast(bound, _)) => {
+            (vec![SOMAXCONN.to_owned()], bound.to_string())
         }
         _ => return None,
     };
@@ -92,6 +89,19 @@ fn writes(host: &InspectedHost, expectation: &Expectation) -> Option<Vec<(String
     )
 }
 
+/// Returns the advice for a failed check of `fact` if the value that was found calls for its own advice.
+fn specific_remedy(host: &InspectedHost, fact: Fact) -> Option<&'static str> {
+    let has = |fact, value: &str| {
+        let values = host.read(fact).unwrap_or_default();
+        values.iter().any(|it| it == value)
+    };
+    if fact == Fact::Lazytime && has(fact, LAZYTIME_INEFFECTIVE) {
+        return Some("use ext4, or Linux 7.0 or later: lazytime does not help XFS on this kernel");
+    }
+    (fact == Fact::WriteCache && has(fact, "write back") && has(Fact::Nvme, "yes"))
+        .then_some("use the profile nvme-consumer; never write to queue/write_cache: it risks data")
+}
+
 /// Returns the advice for a failed check of `fact`. The *shards* are the per-core threads of a node.
 const fn remedy(fact: Fact) -> &'static str {
     match fact {
@@ -100,9 +110,10 @@ const fn remedy(fact: Fact) -> &'static str {
         Fact::LockedMemory => "set LimitMEMLOCK= of the service, or ulimit -l",
         Fact::OpenFiles | Fact::ClientsPerShard => "set LimitNOFILE= of the service, or ulimit -n",
         Fact::PortFree => "unless it is this node that listens (ss -ltnp), change `listen`",
+        Fact::Somaxconn => "raise sysctl net.core.somaxconn before the node starts",
         Fact::Memory => "raise MemoryMax= or the limit of the container, or use another host",
         Fact::Virtual => "use another host, or another profile",
-        Fact::Swap => "see swapon --show and /etc/fstab, or set MemorySwapMax= of the service",
+        Fact::Swap => "see swapon --show and /etc/fstab, or set MemorySwapMax=0 for the service",
         Fact::Clocksource => "look in dmesg why the kernel chose this one, before you change it",
         Fact::Governor => "set the frequency governor of the shards' cores",
         Fact::Wake => "disable the deep idle states of the shards' cores",
@@ -110,8 +121,13 @@ const fn remedy(fact: Fact) -> &'static str {
             "name the same cores in isolcpus= and in --cores, and set no CPUAffinity="
         }
         Fact::SiblingThreads => "name one thread of each core in --cores, and keep the others idle",
-        Fact::NetworkInterrupts => "move them to a core that --cores leaves out; mind irqbalance",
-        Fact::NetworkLocal | Fact::DiskLocal => "choose --cores on the NUMA node of the device",
+        Fact::NetworkInterrupts => {
+            "leave a whole core out of --cores; --fix-script moves them there, and restricts irqbalance"
+        }
+        Fact::NetworkLocal => {
+            "choose --cores on the NUMA node of the card; if `listen` is a wildcard, other cards count too"
+        }
+        Fact::DiskLocal => "choose --cores on the NUMA node of the disk",
         Fact::FileSystem | Fact::DirectIo => "put the data directory on another file system",
         Fact::LogsFit => "name fewer --cores, lower log.segment_bytes, or use a larger disk",
         Fact::Lazytime => "add lazytime to the options of the file system in /etc/fstab",

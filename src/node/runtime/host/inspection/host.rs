@@ -3,14 +3,18 @@
 //! A *fact* is a property of the host, such as the kernel version or a disk's I/O scheduler. A *tuning profile* lists
 //! the expected values of facts. The *shards* are the per-core threads of a node.
 
-use super::cores::{self, governor_file, idle_states, is_numa_local, network_interrupts};
+use super::cards::NetworkCard;
+use super::cores::{self, CONTROL_GROUPS, governor_file, idle_states, is_numa_local};
+use super::disk_paths::{paths, scheduler};
+use super::hypervisor::is_virtual;
+use super::interrupts::InterruptPlan;
 use crate::config::Fact;
-use crate::runtime::host::devices::{Mount, folder_per_file_system, network_cards, scheduler};
+use crate::runtime::host::devices::{Mount, folder_per_file_system};
 use crate::runtime::host::disk_probe::{DiskFacts, Durability};
 use crate::runtime::host::memory::usable;
 use crate::runtime::host::resource_limits::{ProcessLimits, descriptor_shares_reserving};
 use crate::runtime::host::root::{HostRoot, Reading, parse_error};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// The parts of a host that a node would use. Some facts cannot be read from a kernel file, so this struct also holds
 /// the results of tests that the caller has run.
@@ -24,6 +28,8 @@ pub struct InspectedHost {
     pub shard_count: usize,
     /// The port that the node would listen on.
     pub port: u16,
+    /// The network interfaces on which the node would be reached. If they lead to no network card, all cards count.
+    pub interfaces: Vec<String>,
     /// The data directory, or its nearest existing ancestor if it does not exist yet. The path is absolute, and has no
     /// symbolic links. `None` if no data directory was given.
     pub directory: Option<PathBuf>,
@@ -42,6 +48,12 @@ pub struct InspectedHost {
 }
 
 const NOT_TRIED: &str = "it was not tried";
+pub(super) const SOMAXCONN: &str = "/proc/sys/net/core/somaxconn";
+const KERNEL_VERSION: &str = "/proc/sys/kernel/osrelease";
+/// The first major version of Linux in which `lazytime` keeps writes to XFS from waiting for a worker thread.
+const LAZYTIME_KERNEL_MIN: u32 = 7;
+/// The value of `Fact::Lazytime` for XFS on an older kernel.
+pub(super) const LAZYTIME_INEFFECTIVE: &str = "ineffective";
 
 impl InspectedHost {
     /// Returns the distinct values that `fact` has on this host (at least one), or the reason why they are unknown.
@@ -60,7 +72,7 @@ impl InspectedHost {
         let (root, cores) = (&self.root, &self.cores);
         let one = |value| Ok(vec![value]);
         match fact {
-            Fact::Kernel => one(root.text("/proc/sys/kernel/osrelease")?),
+            Fact::Kernel => one(root.text(KERNEL_VERSION)?),
             Fact::IoUring => one(yes_or_no(
                 self.io_uring_test.as_ref().ok_or(NOT_TRIED)?.is_ok(),
             )),
@@ -68,37 +80,38 @@ impl InspectedHost {
             Fact::OpenFiles => one(self.open_files()?.to_string()),
             Fact::ClientsPerShard => one(self.clients_per_shard()?.to_string()),
             Fact::PortFree => one(yes_or_no(self.is_port_free()?)),
+            Fact::Somaxconn => one(root.number(SOMAXCONN)?.to_string()),
             Fact::Memory => one(format!("{}MiB", usable::bytes(root)? >> 20)),
-            Fact::Swap => one(yes_or_no(
-                self.read_column("/proc/meminfo", "SwapTotal:", 0)? > 0,
-            )),
-            Fact::Virtual => {
-                let flags = root.row("/proc/cpuinfo", "flags")?;
-                one(yes_or_no(flags.iter().any(|flag| flag == "hypervisor")))
-            }
+            Fact::Swap => one(yes_or_no(self.can_swap()?)),
+            Fact::Virtual => one(yes_or_no(is_virtual(root)?)),
             Fact::Clocksource => {
                 one(root.text("/sys/devices/system/clocksource/clocksource0/current_clocksource")?)
             }
-            Fact::Governor => read_each(cores, |core| root.text(&governor_file(*core))),
+            Fact::Governor => read_each(cores, |core| {
+                governor_file(root, *core).map_or(Ok("none".to_owned()), |file| root.text(&file))
+            }),
             Fact::Wake => {
                 let slowest = idle_states(root, cores)?.iter().map(|(_, us)| *us).max();
                 one(slowest.unwrap_or(0).to_string())
             }
             Fact::Isolated => {
-                let isolated = root.list("/sys/devices/system/cpu/isolated")?;
+                let isolated = cores::isolated_cores(root)?;
                 read_each(cores, |core| Ok(yes_or_no(isolated.contains(core))))
             }
             Fact::SiblingThreads => read_each(cores, |core| {
-                let threads =
-                    root.list(&cores::core_file(*core, "topology/thread_siblings_list"))?;
+                let threads = cores::sibling_threads(root, *core)?;
                 Ok(yes_or_no(
                     threads.iter().any(|it| it != core && cores.contains(it)),
                 ))
             }),
-            Fact::NetworkInterrupts => one(network_interrupts(root, cores)?.len().to_string()),
-            Fact::NetworkLocal => self.numa_locality(&network_cards(root)?),
+            Fact::NetworkInterrupts => {
+                one(InterruptPlan::new(self)?.misplaced_count()?.to_string())
+            }
+            Fact::NetworkLocal => read_each(&NetworkCard::below(root, &self.interfaces)?, |card| {
+                self.numa_locality(std::slice::from_ref(&card.device))
+            }),
             Fact::FileSystem => read_each(&self.mounts()?, |mount| Ok(mount.file_system.clone())),
-            Fact::Lazytime => read_each(&self.mounts()?, |mount| Ok(lazytime_value(mount))),
+            Fact::Lazytime => read_each(&self.mounts()?, |mount| self.lazytime_value(mount)),
             Fact::Nvme => read_each(&self.disks()?, |disk| Ok(yes_or_no(disk.contains("/nvme")))),
             Fact::WriteCache => read_each(&self.disks()?, |disk| {
                 root.text(&format!("{disk}/queue/write_cache"))
@@ -106,8 +119,10 @@ impl InspectedHost {
             Fact::Fua => read_each(&self.disks()?, |disk| {
                 Ok(yes_or_no(root.number(&format!("{disk}/queue/fua"))? == 1))
             }),
-            Fact::Scheduler => read_each(&self.disks()?, |disk| scheduler(root, disk)),
-            Fact::DiskLocal => self.numa_locality(&self.disks()?),
+            Fact::Scheduler => read_each(&self.disk_paths()?, |path| scheduler(root, path)),
+            Fact::DiskLocal => read_each(&self.disks()?, |disk| {
+                self.numa_locality(&paths(root, disk)?)
+            }),
             Fact::DirectIo => one(yes_or_no(self.probe_results()?.buffered_reason.is_none())),
             Fact::LogsFit => one(yes_or_no(self.log_space.as_ref().ok_or(NOT_TRIED)?.is_ok())),
             Fact::Persistent => one(yes_or_no(self.probe_results()?.is_persistent())),
@@ -130,8 +145,17 @@ impl InspectedHost {
         }
     }
 
+    /// Returns the sysfs folders of the paths through which the kernel reaches the disks.
+    pub(super) fn disk_paths(&self) -> Result<Vec<String>, String> {
+        let mut all = Vec::new();
+        for disk in self.disks()? {
+            all.extend(paths(&self.root, &disk)?);
+        }
+        Ok(all)
+    }
+
     /// Returns the sysfs folders of the disks that hold the data directory and its logs.
-    pub(super) fn disks(&self) -> Result<Vec<String>, String> {
+    fn disks(&self) -> Result<Vec<String>, String> {
         let mut disks = Vec::new();
         for mount in self.mounts()? {
             disks.extend(mount.disks(&self.root)?);
@@ -153,10 +177,43 @@ impl InspectedHost {
             .collect()
     }
 
-    /// Returns "yes" or "no" for each device: whether all of `self.cores` are on the device's NUMA node.
-    fn numa_locality(&self, devices: &[String]) -> Reading {
-        read_each(devices, |device| {
-            is_numa_local(&self.root, &self.cores, device).map(yes_or_no)
+    /// Returns "yes" if each of `self.cores` is on the NUMA node of one of the `paths` to a device, and otherwise "no".
+    /// One path suffices, because by default the kernel sends each NVMe request through the nearest path.
+    fn numa_locality(&self, paths: &[String]) -> Result<String, String> {
+        is_numa_local(&self.root, &self.cores, paths).map(yes_or_no)
+    }
+
+    /// Returns whether the host has swap space that this process may use. `memory.swap.max` of its control group, or of
+    /// an ancestor, can forbid the use.
+    fn can_swap(&self) -> Result<bool, String> {
+        let groups = self.root.text("/proc/self/cgroup").unwrap_or_default();
+        let group = groups.lines().find_map(|line| line.strip_prefix("0::"));
+        let forbids_swap = |group: &Path| {
+            let file = format!("{CONTROL_GROUPS}{}/memory.swap.max", group.display());
+            self.root.number(&file) == Ok(0)
+        };
+        let is_forbidden = group.is_some_and(|it| Path::new(it).ancestors().any(forbids_swap));
+        Ok(!is_forbidden && self.read_column("/proc/meminfo", "SwapTotal:", 0)? > 0)
+    }
+
+    /// Returns whether the mount has the option `lazytime`, as `yes` or `no`, where that option matters.
+    ///
+    /// XFS hands a write to a kernel worker thread when the file's timestamp must be updated. `lazytime` avoids that,
+    /// but not on older kernels, where the value is `ineffective` with or without the option. Another file system
+    /// without the option has the value `unneeded`.
+    fn lazytime_value(&self, mount: &Mount) -> Result<String, String> {
+        let is_set = mount.has_option("lazytime");
+        if mount.file_system != "xfs" {
+            return Ok(if is_set { "yes" } else { "unneeded" }.to_owned());
+        }
+        let version = self.root.text(KERNEL_VERSION)?;
+        let major = version
+            .split('.')
+            .next()
+            .and_then(|it| it.parse::<u32>().ok());
+        Ok(match major.ok_or_else(|| parse_error(KERNEL_VERSION))? {
+            ..LAZYTIME_KERNEL_MIN => LAZYTIME_INEFFECTIVE.to_owned(),
+            _ => yes_or_no(is_set),
         })
     }
 
@@ -214,18 +271,6 @@ impl InspectedHost {
             let words: Vec<&str> = line.split_whitespace().collect();
             matches!(words[..], [_, local, _, LISTENING, ..] if local.ends_with(&port))
         }))
-    }
-}
-
-/// Returns `yes` if the mount has the option `lazytime`. Otherwise returns `no` for XFS, and `unneeded` for other file
-/// systems.
-///
-/// The option matters only on XFS. Without it, XFS hands a write to a kernel worker thread when the file's timestamp
-/// must be updated.
-fn lazytime_value(mount: &Mount) -> String {
-    match mount.has_option("lazytime") {
-        false if mount.file_system != "xfs" => "unneeded".to_owned(),
-        is_set => yes_or_no(is_set),
     }
 }
 

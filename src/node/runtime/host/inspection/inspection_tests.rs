@@ -15,6 +15,7 @@ proc/self/mountinfo = 2 1 253:0 / /my\040data rw shared:1 - xfs /dev/dm-0 rw
 proc/self/mountinfo = 3 1 0:9 / /my\040data/n rw - tmpfs tmpfs rw
 proc/self/limits = Max open files  512  1024  files
 proc/self/limits = Max locked memory  4096  65536  bytes
+proc/sys/kernel/osrelease = 7.0.1
 proc/net/tcp = 0: 00000000:1CE8 00000000:0000 0A 0
 proc/irq/40/effective_affinity_list = 0
 proc/irq/41/effective_affinity_list = 1
@@ -44,7 +45,7 @@ sys/devices/system/cpu/cpu1/cpuidle/state1/latency = 170
 sys/devices/system/cpu/cpu1/cpuidle/state2/disable = 1
 sys/devices/system/cpu/cpu1/cpuidle/state2/latency = 900";
 
-fn host(top: &Path, machine: &str) -> InspectedHost {
+pub(super) fn host(top: &Path, machine: &str) -> InspectedHost {
     for line in machine.lines() {
         let path = top.join(line.split(' ').next().unwrap());
         fs::create_dir_all(path.parent().unwrap()).unwrap();
@@ -62,6 +63,7 @@ fn host(top: &Path, machine: &str) -> InspectedHost {
         cores: vec![1],
         shard_count: 1,
         port: 7400,
+        interfaces: Vec::new(),
         directory: Some("/my data/n1".into()),
         io_uring_test: None,
         disk_probe: None,
@@ -119,9 +121,9 @@ fn a_fix_writes_to_switches_and_never_to_the_write_cache() {
     assert_eq!(
         writes,
         [
+            "/proc/sys/net/core/somaxconn 8192",
             "/sys/devices/system/cpu/cpu1/cpufreq/scaling_governor performance",
             "/sys/devices/system/cpu/cpu1/cpuidle/state1/disable 1",
-            "/proc/irq/41/smp_affinity_list 0",
             "/sys/devices/a/nvme0n1/queue/scheduler none",
         ]
     );

@@ -56,7 +56,7 @@ impl FixScript {
             }
         }
         if must_place_interrupts(profile, report)
-            && let Ok(plan) = InterruptPlan::new(host)
+            && let Ok(plan) = host.interrupt_plan()
         {
             script.add_interrupts(&plan);
         }

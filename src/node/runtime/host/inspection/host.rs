@@ -104,9 +104,7 @@ impl InspectedHost {
                     threads.iter().any(|it| it != core && cores.contains(it)),
                 ))
             }),
-            Fact::NetworkInterrupts => {
-                one(InterruptPlan::new(self)?.misplaced_count()?.to_string())
-            }
+            Fact::NetworkInterrupts => one(self.interrupt_plan()?.misplaced_count()?.to_string()),
             Fact::NetworkLocal => read_each(&NetworkCard::below(root, &self.interfaces)?, |card| {
                 self.numa_locality(std::slice::from_ref(&card.device))
             }),
@@ -133,6 +131,14 @@ impl InspectedHost {
                 .div_ceil(1_000)
                 .to_string()),
         }
+    }
+
+    /// Returns the cores that should handle the interrupts of the node's network cards.
+    ///
+    /// # Errors
+    /// Fails if the kernel does not show which cores are online.
+    pub fn interrupt_plan(&self) -> Result<InterruptPlan<'_>, String> {
+        InterruptPlan::new(&self.root, &self.cores, &self.interfaces)
     }
 
     /// Returns the results of the disk probe. Fails if the probe was not run, or if the disk was too full for its

@@ -12,7 +12,6 @@
 
 use super::cards::NetworkCard;
 use super::cores::{self, CPUS, core_list_text, cores_of_numa_node, numa_node_of};
-use super::host::InspectedHost;
 use crate::runtime::host::placement::parse_core_list;
 use crate::runtime::host::root::HostRoot;
 
@@ -29,7 +28,9 @@ const MASK_GROUP_BITS: usize = 32;
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct InterruptPlan<'a> {
-    host: &'a InspectedHost,
+    root: &'a HostRoot,
+    /// The network interfaces on which the node is reached.
+    interfaces: &'a [String],
     /// The cores of the shards. Also their siblings, unless the interrupts need those.
     protected: Vec<usize>,
     /// The cores that may handle interrupts, in ascending order. Empty if there are none.
@@ -39,29 +40,32 @@ pub struct InterruptPlan<'a> {
 }
 
 impl<'a> InterruptPlan<'a> {
-    /// Divides the cores of `host`.
+    /// Divides the cores of a host whose shards run on `shard_cores`.
     ///
-    /// # Errors
     /// Fails if the kernel does not show which cores are online.
-    pub fn new(host: &'a InspectedHost) -> Result<Self, String> {
-        let root = &host.root;
+    pub(super) fn new(
+        root: &'a HostRoot,
+        shard_cores: &[usize],
+        interfaces: &'a [String],
+    ) -> Result<Self, String> {
         let online = cores::online_cores(root)?;
         let restricted = restricted_cores(root);
         let targets_without = |protected: &[usize]| -> Vec<usize> {
             let is_free = |core: &usize| !protected.contains(core) && !restricted.contains(core);
             online.iter().copied().filter(is_free).collect()
         };
-        let mut protected = host.cores.clone();
-        for core in &host.cores {
+        let mut protected = shard_cores.to_vec();
+        for core in shard_cores {
             protected.extend(cores::sibling_threads(root, *core).unwrap_or_default());
         }
         if targets_without(&protected).is_empty() {
-            protected.clone_from(&host.cores);
+            protected = shard_cores.to_vec();
         }
         let targets = targets_without(&protected);
         let banned = online.into_iter().filter(|it| !targets.contains(it));
         Ok(Self {
-            host,
+            root,
+            interfaces,
             protected,
             banned: banned.collect(),
             targets,
@@ -73,7 +77,7 @@ impl<'a> InterruptPlan<'a> {
     /// On x86 without interrupt remapping, the kernel moves an interrupt only when it next fires. An idle interrupt
     /// that waits for such a move is not counted, or the check would still fail after its fix.
     pub(super) fn misplaced_count(&self) -> Result<usize, String> {
-        let root = &self.host.root;
+        let root = self.root;
         let mut count = 0;
         for (folder, _) in self.interrupts()? {
             let current = root.list(&format!("{folder}/effective_affinity_list"))?;
@@ -113,9 +117,9 @@ impl<'a> InterruptPlan<'a> {
     /// Returns the `/proc/irq` folder of each interrupt of the node's cards, with the card's NUMA node if that is
     /// known.
     fn interrupts(&self) -> Result<Vec<(String, Option<usize>)>, String> {
-        let root = &self.host.root;
+        let root = self.root;
         let mut found = Vec::new();
-        for card in NetworkCard::below(root, &self.host.interfaces)? {
+        for card in NetworkCard::below(root, self.interfaces)? {
             let numa_node = numa_node_of(root, &card.device).ok();
             found.extend(card.interrupts(root)?.into_iter().map(|it| (it, numa_node)));
         }
@@ -127,7 +131,7 @@ impl<'a> InterruptPlan<'a> {
 
     /// Returns whether the affinity of the interrupt in `folder` allows a protected core, or cannot be read.
     fn allows_protected(&self, folder: &str) -> bool {
-        let allowed = self.host.root.list(&format!("{folder}/smp_affinity_list"));
+        let allowed = self.root.list(&format!("{folder}/smp_affinity_list"));
         allowed.map_or(true, |cores| self.has_protected(&cores))
     }
 
@@ -137,7 +141,7 @@ impl<'a> InterruptPlan<'a> {
 
     /// Returns the targets on `numa_node`, or all targets if that NUMA node has none.
     fn targets_near(&self, numa_node: Option<usize>) -> Vec<usize> {
-        let local = numa_node.and_then(|it| cores_of_numa_node(&self.host.root, it).ok());
+        let local = numa_node.and_then(|it| cores_of_numa_node(self.root, it).ok());
         let mut local = local.unwrap_or_default();
         local.retain(|core| self.targets.contains(core));
         match local.is_empty() {

@@ -4,7 +4,7 @@
 //! on a VLAN above a bond, whose card is on NUMA node 1. A management card and a USB link are on NUMA node 0.
 
 use super::inspection_tests::host;
-use super::{CoreProposal, Fix, InspectedHost, InterruptPlan, ShardCount};
+use super::{CoreProposal, Fix, InspectedHost, ShardCount};
 use crate::config::{Fact, Layers};
 use crate::runtime::host::placement::HostCores;
 use tempfile::TempDir;
@@ -83,7 +83,7 @@ fn fix(host: &InspectedHost, fact: Fact) -> Fix {
 }
 
 fn interrupt_writes(host: &InspectedHost) -> Vec<String> {
-    let writes = InterruptPlan::new(host).unwrap().writes().into_iter();
+    let writes = host.interrupt_plan().unwrap().writes().into_iter();
     let short = |file: String| file.split('/').nth(3).unwrap().to_owned();
     writes
         .map(|(file, cores)| format!("{} to {cores}", short(file)))
@@ -91,7 +91,7 @@ fn interrupt_writes(host: &InspectedHost) -> Vec<String> {
 }
 
 fn banned(host: &InspectedHost) -> Option<String> {
-    let [list, _] = InterruptPlan::new(host).unwrap().irqbalance_variables()?;
+    let [list, _] = host.interrupt_plan().unwrap().irqbalance_variables()?;
     Some(list.split_once('=').unwrap().1.to_owned())
 }
 

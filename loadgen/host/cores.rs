@@ -10,13 +10,15 @@ use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 use std::fs;
 use std::thread;
 
-/// The cores on which the calling thread may run.
+/// The cores of this host, and which of them the calling thread may use.
 #[derive(Clone, Debug)]
 pub(crate) struct HostCores {
     /// For each physical core, its hardware threads, including those that this process may not use.
     siblings: Vec<Vec<usize>>,
     /// The hardware threads that this process may use, in ascending order.
     allowed: Vec<usize>,
+    /// The hardware threads in `isolcpus` that are not allowed, but to which a thread can be pinned.
+    isolated: Vec<usize>,
     /// The number of cores that the CPU quota of the control group can keep busy.
     quota: usize,
 }
@@ -26,31 +28,37 @@ impl HostCores {
         let set =
             sched_getaffinity(None).map_err(|it| Failure::of_io("find the cores", &it.into()))?;
         let allowed = Vec::from_iter((0..CpuSet::MAX_CPU).filter(|it| set.is_set(*it)));
-        let quota = thread::available_parallelism().map_or(allowed.len(), usize::from);
-        Ok(Self::new(allowed, quota, |core| {
-            let path = format!("/sys/devices/system/cpu/cpu{core}/topology/thread_siblings_list");
-            let list = fs::read_to_string(path).ok().and_then(|it| parse_list(&it));
-            list.unwrap_or_else(|| vec![core])
-        }))
-    }
-
-    /// Describes a host. `siblings_of` returns all hardware threads of the physical core of a hardware thread.
-    pub(crate) fn new(
-        allowed: Vec<usize>,
-        quota: usize,
-        siblings_of: impl Fn(usize) -> Vec<usize>,
-    ) -> Self {
         let mut siblings: Vec<Vec<usize>> = Vec::new();
-        for core in &allowed {
-            if !siblings.iter().any(|known| known.contains(core)) {
-                siblings.push(siblings_of(*core));
+        for core in allowed
+            .iter()
+            .copied()
+            .chain(read_list("online").unwrap_or_default())
+        {
+            if !siblings.iter().any(|known| known.contains(&core)) {
+                let threads = read_list(&format!("cpu{core}/topology/thread_siblings_list"));
+                siblings.push(threads.unwrap_or_else(|| vec![core]));
             }
         }
-        Self {
+        let mut isolated = read_list("isolated").unwrap_or_default();
+        isolated.retain(|core| !allowed.contains(core) && require_pinnable(&[*core]).is_ok());
+        let quota = thread::available_parallelism().map_or(allowed.len(), usize::from);
+        Ok(Self {
             siblings,
             allowed,
+            isolated,
             quota,
-        }
+        })
+    }
+
+    /// Returns the isolated physical cores.
+    pub(crate) fn isolated(&self) -> Vec<usize> {
+        let first_isolated = |threads: &Vec<usize>| {
+            threads
+                .iter()
+                .copied()
+                .find(|it| self.isolated.contains(it))
+        };
+        self.siblings.iter().filter_map(first_isolated).collect()
     }
 
     /// Returns the physical cores that have none of the hardware threads in `taken`, in ascending order. Under a CPU
@@ -71,10 +79,15 @@ impl HostCores {
             .collect()
     }
 
-    /// Divides the physical cores, and returns those for the shards of started nodes. The generator keeps two of every
-    /// `3 * nodes + 2` cores, because it needs about two thirds of the processor time that one node needs. It keeps the
-    /// lowest cores, since core 0 usually has the most interrupts.
+    /// Divides the physical cores, and returns those for the shards of started nodes. If cores are isolated, the shards
+    /// get those.
+    ///
+    /// Otherwise the generator keeps two of every `3 * nodes + 2` cores, because it needs about two thirds of the
+    /// processor time that one node needs. It keeps the lowest cores, since core 0 usually has the most interrupts.
     pub(crate) fn for_shards(&self, nodes: usize) -> Vec<usize> {
+        if !self.isolated.is_empty() {
+            return self.isolated();
+        }
         let mut cores = self.free(&[]);
         let shard_count = cores.len() * 3 / (3 * nodes + 2) * nodes;
         cores.split_off(cores.len() - shard_count)
@@ -85,11 +98,11 @@ impl HostCores {
         (shards * (3 * nodes + 2)).div_ceil(3)
     }
 
-    /// Returns whether no two of `cores` are siblings.
+    /// Returns whether no two of `cores` are equal or siblings.
     pub(crate) fn are_separate(&self, cores: &[usize]) -> bool {
         self.siblings
             .iter()
-            .all(|threads| threads.iter().filter(|it| cores.contains(it)).count() <= 1)
+            .all(|threads| cores.iter().filter(|it| threads.contains(it)).count() <= 1)
     }
 
     /// Returns all hardware threads that this process may use, in ascending order.
@@ -115,6 +128,11 @@ impl HostCores {
         let _ = restrict_this_thread(&self.allowed);
         result
     }
+}
+
+/// Reads a list of cores from the file `name` below `/sys/devices/system/cpu`. An empty list yields `None`.
+fn read_list(name: &str) -> Option<Vec<usize>> {
+    parse_list(&fs::read_to_string(format!("/sys/devices/system/cpu/{name}")).ok()?)
 }
 
 /// Lets the calling thread run only on `cores`.
@@ -147,9 +165,30 @@ pub(crate) mod tests {
 
     /// Returns a host whose hardware threads `n` and `n + cores` are siblings.
     pub(crate) fn host(cores: usize, quota: usize) -> HostCores {
-        HostCores::new((0..2 * cores).collect(), quota, |it| {
-            vec![it % cores, it % cores + cores]
-        })
+        HostCores {
+            siblings: (0..cores).map(|it| vec![it, it + cores]).collect(),
+            allowed: (0..2 * cores).collect(),
+            isolated: Vec::new(),
+            quota,
+        }
+    }
+
+    #[test]
+    fn shards_get_the_isolated_cores() {
+        let host = HostCores {
+            allowed: vec![0, 4],
+            isolated: vec![1, 2, 3, 5, 6, 7],
+            ..host(4, 2)
+        };
+        assert_eq!(
+            (host.for_shards(1), host.free(&[1, 2, 3])),
+            (vec![1, 2, 3], vec![0])
+        );
+        assert!(
+            host.are_separate(&[1, 2])
+                && !host.are_separate(&[1, 5])
+                && !host.are_separate(&[1, 1])
+        );
     }
 
     #[test]

@@ -246,10 +246,12 @@ impl<'a> Worker<'a> {
             // shows that lateness.
             let _ = set_current_timer_slack(NonZeroU64::new(TIMER_SLACK_NS));
             let arrival = self.options.arrival();
-            // Stagger the schedules of the threads. Otherwise, at a constant rate, all threads would send at the same
-            // instants, in bursts.
+            // Stagger the schedules of the threads and of the parts. Otherwise, at a constant rate, all threads would
+            // send at the same instants, in bursts.
             let gap_ns = 1_000_000_000 / rate.per_s() / u64::from(self.options.threads());
-            let first_ns = begin_ns + gap_ns * u64::from(self.thread);
+            let part = self.options.part();
+            let part_offset_ns = gap_ns * u64::from(part.number - 1) / u64::from(part.count);
+            let first_ns = begin_ns + gap_ns * u64::from(self.thread) + part_offset_ns;
             let schedule = Schedule::new(rate, arrival, first_ns, mix(self.seed));
             let timeout_ns = self.options.patience.map_or(u64::MAX, nanoseconds);
             let mut pacer = Pacer::new(schedule, clients).with_timeout(timeout_ns);

@@ -109,7 +109,7 @@ pub(crate) struct Run {
     pub(crate) pin: Option<Pin>,
 
     /// Generate only this part of the load, such as 2/3 on the second of three hosts. The parts divide clients,
-    /// connections, rate and keys between them, and `loadgen merge` joins their reports
+    /// rate and keys between them, and `loadgen merge` joins their reports
     #[arg(long, value_name = "NUMBER/COUNT", requires_all = ["endpoints", "start_at"])]
     pub(crate) part: Option<Part>,
 
@@ -292,10 +292,13 @@ impl Run {
     /// Returns these options with numbers in place of `--clients auto` and `--threads auto`. The keyspace has `groups`,
     /// and the generator has `free_cores`.
     ///
-    /// The number of clients does not depend on `free_cores`, so that generators on different hosts agree on it.
+    /// The number of clients depends neither on `free_cores` nor on a part's `--threads`, so that all generators agree
+    /// on it.
     pub(crate) fn sized(&self, size: ClusterSize, groups: usize, free_cores: usize) -> Self {
         let mut sized = self.clone();
-        let threads_min = self.threads.fixed().unwrap_or(1) * u32::from(self.part().count);
+        let threads_min = self
+            .part
+            .map_or(self.threads.fixed().unwrap_or(1), |it| it.count.into());
         let least = threads_min.max(self.connections.unwrap_or(0).into());
         let clients = size.clients(u32::try_from(groups).unwrap_or(GROUPS_MAX), least);
         let clients = clients.min(self.target.clients_max());

@@ -215,3 +215,16 @@ fn the_shares_of_all_parts_add_up_to_the_whole_load() {
     });
     assert_eq!(shares, [(5, 51, 8), (4, 50, 7)]);
 }
+
+#[test]
+fn parts_with_different_threads_agree_on_the_clients() {
+    let clients = [8, 48].map(|threads| {
+        let run = parse(&format!(
+            "-e n1 --start-at 5 --part 1/8 --clients auto --threads {threads}"
+        ));
+        run.expect("it makes sense")
+            .sized(ClusterSize::new([56].into_iter()), 4, 64)
+            .clients()
+    });
+    assert_eq!(clients, [256, 256]);
+}

@@ -236,3 +236,23 @@ fn a_version_may_come_without_a_commit() {
     let margay = ServerVersion::parse("0.1.0");
     assert_eq!((margay.version.as_str(), margay.commit), ("0.1.0", None));
 }
+
+#[test]
+fn verdicts_are_ordered_from_valid_to_invalid() {
+    let changes: [fn(&mut Report); 5] = [
+        |_| {},
+        |it| it.host_busy = None,
+        |it| it.host_busy = Some(0.99),
+        |it| it.unoptimised = vec!["margay".to_owned()],
+        |it| it.incomplete = Some("stopped".to_owned()),
+    ];
+    let severities = changes.map(|change| {
+        let mut report = Report {
+            host_busy: Some(0.5),
+            ..open_report()
+        };
+        change(&mut report);
+        crate::reports::verdict::of(&report, &Ok(())).severity()
+    });
+    assert_eq!(severities, [0, 1, 2, 3, 4]);
+}

@@ -11,6 +11,7 @@ use crate::options::{Output, Run, Scale};
 use crate::plan::cores::parse_list;
 use crate::reports::directory::ReportDirectory;
 use crate::reports::report::Report;
+use crate::reports::report_text;
 use crate::run::prepare;
 use crate::servers::build;
 use crate::servers::data_directory;
@@ -59,6 +60,7 @@ pub(crate) fn execute(options: &Scale) -> Result<(), Failure> {
         let measured = plan.measure(*shards, &run, &directory, (step_console, &stop));
         let (report, has_own_cores) = measured.map_err(|failure| failure.with("shards", shards))?;
         if is_first {
+            console.print_status(&report_text::durability_line(&report, None));
             console.print_status(&format!("\n{}", Scaling::heading()));
         }
         console.print_status(&scaling.add_step(*shards, has_own_cores, &report));
@@ -157,8 +159,10 @@ impl StepPlan {
     }
 
     /// Returns whether the shards on `taken` and a generator with `threads` each have a physical core of their own.
-    fn has_own_cores(&self, taken: &[usize], threads: u16) -> bool {
-        self.host.are_separate(taken) && self.host.free(taken).len() >= threads.into()
+    /// `pinned` has the cores of the generator's threads, if they are pinned.
+    fn has_own_cores(&self, taken: &[usize], threads: u16, pinned: &[usize]) -> bool {
+        let has_room = !pinned.is_empty() || self.host.free(taken).len() >= threads.into();
+        has_room && self.host.are_separate(&[taken, pinned].concat())
     }
 
     /// Performs one step, and saves its report in `out`. Returns the report and the result of `has_own_cores`.
@@ -172,13 +176,18 @@ impl StepPlan {
         let mut run = run.clone();
         run.nodes.cores = self.cores(shards);
         let taken = run.nodes.shard_cores();
-        let mut testbed = prepare(&run, console, stop)?;
+        // A node keeps its helper threads off its own shards only. Several nodes must inherit a narrower affinity.
+        let hidden = if self.nodes > 1 { &taken[..] } else { &[] };
+        let mut testbed = self
+            .host
+            .run_beside(hidden, || prepare(&run, console, stop))?;
         let sized = testbed.sized(&run)?;
         let (report, completion) = self
             .host
             .run_beside(&taken, || testbed.measure(&sized, Some(out), console, stop))?;
         completion?;
-        Ok((report, self.has_own_cores(&taken, sized.threads())))
+        let has_own_cores = self.has_own_cores(&taken, sized.threads(), &report.client_cores);
+        Ok((report, has_own_cores))
     }
 
     /// Explains why fewer than `STEPS_MIN` steps had cores of their own.
@@ -186,7 +195,7 @@ impl StepPlan {
         let shards = 1 << (STEPS_MIN - 1);
         let (needed, cores) = (
             HostCores::count_needed(self.nodes, shards),
-            self.host.free(&[]).len(),
+            self.host.free(&[]).len() + self.host.isolated().len(),
         );
         match cores < needed {
             true => format!(
@@ -238,12 +247,13 @@ mod tests {
     #[test]
     fn a_step_beyond_the_physical_cores_is_marked_or_refused() {
         let forced = plan(4, 1, &[5, 3, 4, 3], None).unwrap();
-        let is_fair = |shards: &u16| forced.has_own_cores(&forced.cores(*shards)[0], 1);
+        let is_fair = |shards: &u16| forced.has_own_cores(&forced.cores(*shards)[0], 1, &[]);
         assert_eq!(
             Vec::from_iter(forced.steps.iter().map(is_fair)),
             [true, false, false]
         );
-        assert!(!forced.has_own_cores(&[0, 4], 1), "they are siblings");
+        assert!(!forced.has_own_cores(&[0, 4], 1, &[]), "they are siblings");
+        assert!(!forced.has_own_cores(&[3], 1, &[7]), "so are these");
         assert!(plan(4, 1, &[9], None).is_err());
         assert!(plan(4, 1, &[], Some("anywhere:2")).is_err());
     }

@@ -23,6 +23,9 @@ pub(crate) const STEPS_MIN: usize = 3;
 /// A full shard counts as the only bottleneck if the mean utilisation is below this fraction of its own.
 const EVEN_SHARE_MIN: f64 = 0.8;
 
+/// A step is distorted if a hypervisor or a suspension took more than this fraction of the measured time.
+const LOST_SHARE_MAX: f64 = 0.05;
+
 /// What limited the throughput of a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -30,7 +33,7 @@ enum Bottleneck {
     Generator,
     Disk,
     Network,
-    /// One shard was full, and the others were not.
+    /// One shard was full, and many others were not.
     OneShard,
     /// All shards were about equally full. More cores should then give more throughput.
     AllShards,
@@ -49,6 +52,8 @@ struct Step {
     /// Whether each shard and each thread of the generator had a physical core of its own.
     has_own_cores: bool,
     shard_usage: Option<ShardUsage>,
+    /// What has distorted the step, if anything.
+    disturbance: Option<String>,
 }
 
 /// The result of `loadgen scale`. Scripts rely on its JSON keys.
@@ -56,7 +61,7 @@ struct Step {
 pub(crate) struct Scaling {
     schema: u32,
     steps: Vec<Step>,
-    /// Whether there were enough steps on cores of their own, with optimised programs.
+    /// Whether there were enough steps on cores of their own, undisturbed and with optimised programs.
     conclusive: bool,
     /// The highest number of shards up to which each step was efficient. `None` without a conclusion.
     scales_to: Option<u16>,
@@ -122,11 +127,9 @@ impl Bottleneck {
             Self::Disk => {
                 "writes mostly waited for it. Try more --in-flight, a faster disk, or several as RAID 0"
             }
-            Self::Network => {
-                "operations mostly waited for followers or sockets. Try more --in-flight"
-            }
+            Self::Network => "operations mostly waited for followers, or in sockets and queues",
             Self::OneShard => {
-                "it was full while the others were not. Check --groups, and what else runs on its core"
+                "it was full while many others were not. Check --groups, its core and its NUMA node"
             }
             Self::AllShards => {
                 "all were full, but each did less. They share caches, memory, power or a hypervisor"
@@ -180,6 +183,7 @@ impl Scaling {
             bottleneck: Bottleneck::of(report),
             has_own_cores,
             shard_usage: report.shard_usage,
+            disturbance: disturbance(report),
         };
         let sharing = if has_own_cores {
             ""
@@ -206,9 +210,15 @@ impl Scaling {
         if steps.len() < STEPS_MIN {
             return self.give_up(too_few_cores);
         }
+        if let Some((shards, what)) = steps
+            .iter()
+            .find_map(|it| Some((it.shards, it.disturbance.as_ref()?)))
+        {
+            return self.give_up(&format!("in step {shards}, {what}"));
+        }
         let end = steps.iter().position(|it| it.efficiency < EFFICIENCY_MIN);
-        // The first step is inefficient only if it has completed nothing.
-        let last_good = steps[end.unwrap_or(steps.len()).saturating_sub(1)];
+        // The first step defines the ideal, so it never ends the scaling.
+        let last_good = steps[end.unwrap_or(steps.len()) - 1];
         let (first, shards) = (steps[0], last_good.shards);
         let mut text = match shards == first.shards {
             true => format!("no scaling beyond the first step of {shards}"),
@@ -294,6 +304,23 @@ impl Scaling {
     }
 }
 
+/// Describes what has distorted a run so much that its throughput says nothing about scaling, if anything.
+fn disturbance(report: &Report) -> Option<String> {
+    let value = |metric| report.operations.value(metric).unwrap_or_default();
+    if value(Metric::Errors) > 0.0 || value(Metric::Throughput) == 0.0 {
+        return Some("operations failed or were not answered".to_owned());
+    }
+    let stalled_s = report.client_stalled_s.unwrap_or_default();
+    let lost_share =
+        report.host_stolen.unwrap_or_default() + stalled_s / report.workload.duration_s;
+    (lost_share > LOST_SHARE_MAX).then(|| {
+        format!(
+            "the generator's cores were taken away for {} of the time",
+            percent(lost_share)
+        )
+    })
+}
+
 fn row(cells: [String; 6]) -> String {
     let [shards, per_s, efficiency, p99, busiest, bottleneck] = cells;
     format!(" {shards:<7} {per_s:<11} {efficiency:<9} {p99:<8} {busiest:<8} {bottleneck}")
@@ -368,7 +395,30 @@ mod tests {
         );
         let open = conclusion(&[100.0, 195.0, 360.0, 420.0], 3);
         assert_eq!((open.scales_to, open.ended_by), (Some(4), None));
-        assert_eq!(conclusion(&[0.0; 3], 3).scales_to, Some(1));
+    }
+
+    #[test]
+    fn a_disturbed_step_gives_no_conclusion() {
+        assert!(
+            conclusion(&[0.0, 5.0, 9.0], 3)
+                .text
+                .contains("in step 1, operations failed")
+        );
+        assert_eq!(disturbance(&report()), None);
+        assert!(
+            disturbance(&Report {
+                host_stolen: Some(0.2),
+                ..report()
+            })
+            .is_some()
+        );
+        assert!(
+            disturbance(&Report {
+                client_stalled_s: Some(1.0),
+                ..report()
+            })
+            .is_some()
+        );
     }
 
     #[test]

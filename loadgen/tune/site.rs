@@ -110,8 +110,10 @@ impl Site {
 /// Returns a physical core for each group of the load, as far as the generator's threads leave cores free.
 fn default_shard_cores(host: &HostCores, run: &Run) -> Vec<usize> {
     let mut cores = match run.fixed_threads() {
-        Some(threads) => host.free(&[]).into_iter().skip(threads as usize).collect(),
-        None => host.for_shards(1),
+        Some(threads) if host.isolated().is_empty() => {
+            host.free(&[]).into_iter().skip(threads as usize).collect()
+        }
+        Some(_) | None => host.for_shards(1),
     };
     cores.truncate(run.fixed_groups().map_or(usize::MAX, |it| it as usize));
     cores

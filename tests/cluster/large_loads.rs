@@ -134,7 +134,6 @@ fn the_parts_of_a_load_add_up_and_only_their_sum_shows_a_lost_command() {
         {
             clock["started_s"] = json!(clock["started_s"].as_f64().expect("it is a time") - 30.0);
         }
-        it["verdict"]["valid"] = json!(false);
         it["verdict"]["limited_by_generator"] = json!(true);
     });
     let skewed = desk.run("merge p -o json", &[INVALID]);
@@ -142,6 +141,10 @@ fn the_parts_of_a_load_add_up_and_only_their_sum_shows_a_lost_command() {
         skewed["merged"]["warnings"][0]
             .to_string()
             .contains("s behind"),
+        "{skewed}"
+    );
+    assert!(
+        skewed["verdict"]["text"].to_string().contains("clocks"),
         "{skewed}"
     );
     assert_eq!(skewed["verdict"]["limited_by_generator"], true, "{skewed}");

@@ -53,6 +53,10 @@ pub(crate) fn execute(options: &Merge) -> Result<(), Failure> {
         ..summed(parts)
     };
     let mut verdict = worst_verdict(parts);
+    if set.are_periods_apart() {
+        let text = "INVALID: the generators' clocks disagree, so the parts did not run together";
+        (verdict.valid, verdict.text) = (false, text.to_owned());
+    }
     if let Err(failure) = &check {
         report.incomplete = Some(failure.title().to_owned());
         (verdict.valid, verdict.text) = (false, format!("INVALID: {}", failure.title()));

@@ -13,6 +13,10 @@ use std::path::{Path, PathBuf};
 /// Clocks that differ by more than this cause a warning. NTP keeps hosts well within it.
 const CLOCK_DIFFERENCE_S_MAX: f64 = 0.1;
 
+/// The merged run is invalid if clocks differ by more than this fraction of the measured time. Each part then had the
+/// cluster to itself for so long that the sum of their throughputs means little.
+const CLOCK_DIFFERENCE_SHARE_MAX: f64 = 0.1;
+
 /// The saved report of one part.
 pub(super) struct SavedPart {
     pub(super) directory: PathBuf,
@@ -88,6 +92,15 @@ impl PartSet {
             ),
             false => Ok(()),
         }
+    }
+
+    /// Returns whether the clocks differ so much that the parts have not measured the same period.
+    pub(super) fn are_periods_apart(&self) -> bool {
+        let limit_s = self.parts[0].report.workload.duration_s * CLOCK_DIFFERENCE_SHARE_MAX;
+        let clocks = || self.parts.iter().map(|it| &it.record.clock);
+        let mut differences_s =
+            clocks().flat_map(|one| clocks().filter_map(|other| one.ahead_of_s(other)));
+        differences_s.any(|it| it > limit_s.max(CLOCK_DIFFERENCE_S_MAX))
     }
 
     /// Returns a warning for each part whose clock disagrees with the first part's, or cannot be compared with it.

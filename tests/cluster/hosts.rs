@@ -282,6 +282,21 @@ fn a_log_in_memory_is_named_although_the_data_directory_is_on_a_disk() {
 }
 
 #[test]
+fn a_log_can_be_created_on_a_drive_of_its_own() {
+    let cluster = Cluster::blank(0);
+    let mut node = node_on(&cluster.directory().join("n1"));
+    node.format();
+    // A new ext4 file system has this folder.
+    let lost_and_found = node.data().join("log-0/lost+found");
+    std::fs::create_dir_all(&lost_and_found).unwrap();
+    for _ in 0..2 {
+        node.start();
+        assert!(node.stop().success());
+    }
+    assert!(lost_and_found.exists());
+}
+
+#[test]
 fn reserved_huge_pages_do_not_count_in_the_memory_limit_of_a_node() {
     let cluster = Cluster::blank(0);
     let mut node = cluster.stranger("n1");

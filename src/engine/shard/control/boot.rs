@@ -179,7 +179,8 @@ async fn make_logs<D: Disk>(
     Ok(())
 }
 
-/// Creates the directory of a log if it does not exist, and removes all files in it.
+/// Creates the directory of a log if it does not exist, and removes all files in it. The directory may be the mount
+/// point of a drive, so the folder `lost+found` of its file system is left alone.
 async fn make_empty_directory<D: Disk>(disk: &D, directory: &Path) -> Result<(), StorageError> {
     let to_error = |action, path: &Path, error| StorageError::io(action, path, error);
     disk.create_directory(directory)
@@ -189,7 +190,7 @@ async fn make_empty_directory<D: Disk>(disk: &D, directory: &Path) -> Result<(),
         .list(directory)
         .await
         .map_err(|error| to_error("list", directory, error))?;
-    for file in leftovers {
+    for file in leftovers.into_iter().filter(|it| it != "lost+found") {
         let path = directory.join(file);
         disk.remove(&path)
             .await

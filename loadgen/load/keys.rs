@@ -283,7 +283,9 @@ impl KeyLoad {
             self.scratch.clear();
             self.values.write_payload(0, stamp, &mut self.scratch);
             if key_of(stamp) != read.key || value != self.scratch {
-                return Err("a key has a value that was never put there");
+                return Err(
+                    "a key has a value that this run never put; does another program, or the same --part, write it?",
+                );
             }
         }
         let found = ReadResult {

@@ -18,6 +18,7 @@ use crate::reports::workload_shape::WorkloadShape;
 use crate::reports::write_time::WriteTime;
 use crate::servers::coverage::Coverage;
 use crate::servers::faults::InjectedFault;
+use crate::servers::leadership::LeaderCounts;
 use crate::servers::shard_usage::ShardUsage;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -133,6 +134,9 @@ pub(crate) struct Report {
     pub(crate) coverage: Option<Coverage>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) shard_usage: Option<ShardUsage>,
+    /// How many groups each node led after the load. It is recorded only for a cluster that `-e` names.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) leaders: Option<LeaderCounts>,
     /// The cores to which the generator's threads were pinned.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) client_cores: Vec<usize>,

@@ -12,6 +12,7 @@ use crate::reports::report::{
 };
 use crate::reports::workload_shape::WorkloadShape;
 use crate::reports::write_time::WriteTime;
+use crate::servers::leadership::LeaderCounts;
 use crate::servers::shard_usage::ShardUsage;
 use std::path::Path;
 
@@ -178,6 +179,8 @@ pub(crate) fn warnings(report: &Report) -> Vec<String> {
         let note = "a closed loop sends nothing in an outage, so its percentiles hide it";
         remarks.push(format!("note     {note}: use --rate"));
     }
+    let leader_notes = report.leaders.iter().flat_map(LeaderCounts::notes);
+    remarks.extend(leader_notes.map(|note| format!("note     {note}")));
     if let Some(why) = &report.incomplete {
         remarks.push(format!("INCOMPLETE: {why}"));
     }

@@ -136,14 +136,25 @@ fn busy_text(report: &Report) -> String {
 /// describes a failure, so its limit is missed if the condition is true. The limit also counts as missed if its latency
 /// was never measured.
 pub(crate) fn missed_limits(conditions: &[Condition], operations: &Operations) -> Vec<String> {
-    let describe = |condition: &Condition| {
-        let measured = operations.value(condition.metric);
-        let (name, shown) = (condition.metric.name(), value(condition.metric, measured));
-        measured
-            .is_none_or(|it| condition.is_true_for(it))
-            .then(|| format!("{name} is {shown} ({})", condition.text))
-    };
+    let describe = |it: &Condition| missed_limit(it, operations.value(it.metric));
     conditions.iter().filter_map(describe).collect()
+}
+
+/// Describes how `measured` misses the limit of `condition`. Returns `None` if it meets the limit.
+pub(crate) fn missed_limit(condition: &Condition, measured: Option<f64>) -> Option<String> {
+    let metric = condition.metric;
+    let shown = match measured {
+        Some(it) if !condition.is_true_for(it) => return None,
+        // Rounding must not hide by how much a latency is off.
+        Some(us)
+            if metric.is_latency()
+                && value(metric, measured) == value(metric, Some(condition.limit)) =>
+        {
+            format!("{us:.1} us")
+        }
+        Some(_) | None => value(metric, measured),
+    };
+    Some(format!("{} is {shown} ({})", metric.name(), condition.text))
 }
 
 /// Describes each sign that the generator was the bottleneck.

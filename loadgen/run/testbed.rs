@@ -22,6 +22,7 @@ use crate::reports::write_time::WriteTime;
 use crate::servers::build;
 use crate::servers::cluster::{self, Cluster, NodeFacts};
 use crate::servers::coverage::Coverage;
+use crate::servers::leadership::LeaderCounts;
 use crate::servers::processes::Processes;
 use crate::stop::StopFlag;
 use margay_client::clock::now_ns;
@@ -293,6 +294,10 @@ fn report(
         unoptimised: build::unoptimised_programs(&facts.version),
         round: testbed.round.clone(),
         coverage: Some(testbed.coverage(options)),
+        leaders: cluster
+            .processes()
+            .is_none()
+            .then(|| LeaderCounts::ask(cluster)),
         client_cores: match &options.pin {
             Some(Pin::Cores(cores)) => cores.clone(),
             Some(Pin::Auto) | None => Vec::new(),

@@ -239,11 +239,9 @@ impl Cluster {
         self.processes.as_mut()
     }
 
-    /// Returns how many groups of the keyspace the node at `address` leads, or `None` if the node is unknown or does
-    /// not answer.
+    /// Returns how many groups of the keyspace the node at `address` leads, or `None` if the node does not answer.
     pub(crate) fn led_count(&self, address: &str) -> Option<usize> {
-        let node = self.map.nodes.iter().find(|node| node.address == address)?;
-        let groups = fetch_status(&node.address)?.groups.into_iter();
+        let groups = fetch_status(address)?.groups.into_iter();
         let led = groups.filter(|it| it.role == ReplicaRole::Leader);
         Some(led.filter(|it| self.groups.contains(&it.group)).count())
     }

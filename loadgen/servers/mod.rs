@@ -7,6 +7,7 @@ pub(crate) mod coverage;
 pub(crate) mod data_directory;
 pub(crate) mod faults;
 mod keyspace;
+pub(crate) mod leadership;
 #[path = "../../src/testing/left_over.rs"]
 pub(crate) mod left_over;
 #[path = "../../src/testing/port.rs"]

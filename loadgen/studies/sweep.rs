@@ -212,9 +212,9 @@ impl Summary {
         if is_invalid {
             let title =
                 "the sweep is invalid: the generator was too slow, so the knee may be higher";
-            return Err(Failure::new(Exit::Invalid, title).remedy(
-                "give each thread of the generator a core of its own; `sweep` has --threads",
-            ));
+            return Err(Failure::new(Exit::Invalid, title)
+                .with("without spare cores", "`loadgen run` without --rate cannot be late: vary its --in-flight")
+                .remedy("give each thread of the generator a core of its own; `sweep` has --threads and --pin"));
         }
         if knee.held.is_none() {
             return Err(Failure::new(Exit::ConditionFalse, "no rate holds")
@@ -313,6 +313,8 @@ mod tests {
         let mut report = open_report();
         assert_eq!(step(&report, "p99=5ms").missed, [""; 0]);
         assert_eq!(step(&report, "p99=2ms").missed, ["p99 is 4.8 ms (p99=2ms)"]);
+        let narrowly = step(&report, "p99=4.78ms").missed.concat();
+        assert!(narrowly.contains(" us (p99"), "{narrowly}");
         report.operations.write.as_mut().unwrap().per_s = 190_000.0;
         assert_eq!(step(&report, "p99=5ms").missed, ["97.5 % done in time"]);
     }

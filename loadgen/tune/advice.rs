@@ -21,8 +21,9 @@ use crate::options::{Output, Tune};
 use crate::plan::condition::{Condition, Figure, Metric};
 use crate::reports::directory::ReportDirectory;
 use crate::reports::report::SCHEMA;
-use crate::reports::report_text::{figure, value};
+use crate::reports::report_text::figure;
 use crate::reports::saved_run::SavedRun;
+use crate::reports::verdict::missed_limit;
 use crate::servers::build;
 use crate::studies::page;
 use serde_json::{Value, json};
@@ -118,12 +119,16 @@ impl<'a> Advice<'a> {
         if missed.is_empty() {
             return Ok(());
         }
+        let remedy = match self.notes().is_empty() {
+            true => "lower the load, or take a faster disk: `loadgen floor` shows its own latency",
+            false => "remove the causes of the notes above, and tune again",
+        };
         Err(Failure::new(
             Exit::ConditionFalse,
             "no setting that was tried reaches --slo",
         )
         .with("at best", missed.join("\n"))
-        .remedy("lower the load, or take a faster disk: `loadgen floor` shows its own latency"))
+        .remedy(remedy))
     }
 
     /// Describes each latency objective that the recommended settings miss, judged by the median of their runs. If no
@@ -146,14 +151,7 @@ impl<'a> Advice<'a> {
             let mut values =
                 Vec::from_iter(runs.iter().filter_map(|it| it.operations.value(slo.metric)));
             values.sort_by(f64::total_cmp);
-            let median = values.get(values.len() / 2).copied();
-            let text = format!(
-                "{} is {} ({})",
-                slo.metric.name(),
-                value(slo.metric, median),
-                slo.text
-            );
-            median.is_none_or(|it| slo.is_true_for(it)).then_some(text)
+            missed_limit(slo, values.get(values.len() / 2).copied())
         };
         self.options
             .tuning

@@ -36,8 +36,8 @@ const LOSSES_TO_REJECT: usize = 2;
 /// The smallest number of rounds for which a confidence interval can be computed.
 pub(super) const ROUNDS_MIN: usize = 2;
 
-/// The number of rounds that the trials leave for each omission test and for the confirmation. Together, these reserves
-/// take at most half of the time.
+/// The number of rounds that the trials leave for each omission test and for the confirmation, once a candidate has
+/// won. Together, these reserves take at most half of the time.
 const RESERVED_ROUNDS: usize = 6;
 /// The maximum number of rounds of an omission test or of the confirmation. They can exceed their reserve if the trials
 /// leave time unused.
@@ -181,7 +181,11 @@ impl<'a> Search<'a> {
         for (candidate, number) in candidates.iter().cloned().zip(1..) {
             let (with_candidate, mut rounds) =
                 (combined(&result.winners, &candidate), Rounds::default());
-            let reserve = (RESERVED_ROUNDS * test_count(with_candidate.len())).min(reserve_max);
+            // While nothing has won, a full reserve would probably stay unused, and leave candidates untried.
+            let reserve = match result.winners.is_empty() {
+                true => ROUNDS_MIN,
+                false => (RESERVED_ROUNDS * test_count(with_candidate.len())).min(reserve_max),
+            };
             let outcome = loop {
                 if let Some(outcome) =
                     self.outcome(&rounds, runner.rounds_left().saturating_sub(reserve))
@@ -459,6 +463,19 @@ mod tests {
         let found = recommendations(&effects, typical_rounds(effects.len()), &[]);
         let exact = found.iter().filter(|it| *it == &["0.2"]).count();
         assert!(exact >= 180, "{exact} of 200");
+    }
+
+    #[test]
+    fn time_is_not_left_unused_while_candidates_are_untried() {
+        let candidates = Vec::from_iter((0..5).map(|key| vec![(key.to_string(), "9".to_owned())]));
+        let mut noise = NoisyRunner {
+            random: Random::new(1),
+            run: SavedRun::of(&report()),
+            rounds_left: 10,
+        };
+        let search = Search::new(Figure::Of(Metric::P99), &[]);
+        search.run(&candidates, &mut noise).unwrap();
+        assert!(noise.rounds_left <= ROUNDS_MIN + 1, "{}", noise.rounds_left);
     }
 
     #[test]

@@ -106,7 +106,10 @@ fn summed(parts: &[SavedPart]) -> Report {
                 .fold(0, u16::saturating_add),
             ..parts[0].record.run.load.clone()
         },
-        incomplete: reports().find_map(|it| it.incomplete.clone()),
+        incomplete: parts.iter().find_map(|it| {
+            let reason = it.report.incomplete.as_ref()?;
+            Some(format!("{reason} (part {})", it.record.part))
+        }),
         client_cpu_us_per_operation: generator_us
             .sum::<Option<f64>>()
             .map(|it| it / count.max(1) as f64),

@@ -20,14 +20,42 @@ pub fn call(work: &mut dyn FnMut()) -> Result<(), String> {
 
 #[cfg(feature = "std")]
 pub use unwinding::catch;
+#[cfg(feature = "std")]
+#[doc(hidden)]
+pub use unwinding::catch_silently;
 
 #[cfg(feature = "std")]
 mod unwinding {
     extern crate std;
 
     use alloc::borrow::ToOwned;
+    use alloc::boxed::Box;
     use alloc::string::String;
-    use std::panic::{AssertUnwindSafe, catch_unwind};
+    use core::cell::Cell;
+    use std::panic::{self, AssertUnwindSafe, catch_unwind};
+    use std::sync::Once;
+
+    /// Like [`catch`], but panics of the calling thread are not printed while `work` runs. Use it where a panic is
+    /// expected, and would be mistaken for a crash. Panics of other threads are printed as before.
+    ///
+    /// # Errors
+    /// Returns the panic's message if `work` panics.
+    pub fn catch_silently<T>(work: impl FnOnce() -> T) -> Result<T, String> {
+        std::thread_local!(static IS_SILENT: Cell<bool> = const { Cell::new(false) });
+        static WRAP_HOOK: Once = Once::new();
+        WRAP_HOOK.call_once(|| {
+            let print = panic::take_hook();
+            panic::set_hook(Box::new(move |info| {
+                if !IS_SILENT.get() {
+                    print(info);
+                }
+            }));
+        });
+        let (was_silent, mut work, mut value) = (IS_SILENT.replace(true), Some(work), None);
+        let outcome = catch(&mut || value = work.take().map(|it| it()));
+        IS_SILENT.set(was_silent);
+        outcome.map(|()| value.expect("`catch` has called the closure"))
+    }
 
     /// Runs `work` and catches a panic. After a panic, the caller must drop any state that `work` may have left half
     /// modified.

@@ -66,6 +66,7 @@ const CONFINED: [Confined; 13] = [
         places: &[
             "src/node/runtime/clock.rs",
             "src/machine/testing/law.rs",
+            "src/machine/testing/shrinker.rs",
             "src/machine/tests/mistakes.rs",
             "src/client/examples/",
             "tests/cluster/",

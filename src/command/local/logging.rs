@@ -6,7 +6,7 @@
 
 use crate::terminal::Globals;
 use margay_engine::codes::{Code, Failure};
-use margay_node::runtime::catch_panic_silently;
+use margay_machine::guard::catch_silently;
 use margay_node::runtime::host::{diagnosis, systemd};
 use std::fmt;
 use std::io::{self, IsTerminal, Write};
@@ -24,7 +24,7 @@ use tracing_subscriber::util::SubscriberInitExt;
 /// # Errors
 /// Fails if the thread that writes the log cannot be started.
 pub(crate) fn start(globals: &Globals) -> Result<WorkerGuard, Failure> {
-    let started = catch_panic_silently(|| tracing_appender::non_blocking(RecordingStderr));
+    let started = catch_silently(|| tracing_appender::non_blocking(RecordingStderr));
     let (writer, guard) = started.map_err(|reason| {
         Failure::new(Code::KernelRefused)
             .with("call", "start the thread that writes the log")

@@ -85,6 +85,12 @@ impl Types {
         self.gates.iter().any(Gate::always_needs_validation)
     }
 
+    /// Returns the description of the types, for reading encoded values.
+    #[cfg(feature = "std")]
+    pub(crate) const fn structure(&self) -> &Shape {
+        &self.shape
+    }
+
     /// Returns the encoded shape, which describes how the types are serialised.
     #[must_use]
     pub fn shape(&self) -> &[u8] {

@@ -15,7 +15,7 @@ use crate::entries::settings::Settings;
 use crate::host::registry::Registry;
 use crate::host::stopped::Stopped;
 use crate::interface::operations::{Command, Operations, Query};
-use crate::interface::timers::TimerKey;
+use crate::interface::timers::{Timer, TimerKey};
 use crate::kept::entry::KeepingEntry;
 use crate::results::answers::{Answers, Recipient};
 use crate::results::code::Code;
@@ -29,7 +29,7 @@ use core::time::Duration;
 use margay_types::{ClientId, Index, LogTime, OperationId, Rules, SequenceNumber, SessionId, Term};
 
 const NAME: &str = "tested";
-const SESSION_TIMEOUT_MS: u32 = 5_000;
+pub(super) const SESSION_TIMEOUT_MS: u32 = 5_000;
 const TERM: Term = Term::new(1);
 
 /// The part of a failure message that explains why a rebuilt machine can differ from the running one.
@@ -85,7 +85,9 @@ pub struct Host<M> {
     /// The number of clients that `open` has created.
     client_count: u64,
     /// The encoded events that each session has received, and that the test has not taken yet.
-    received_events: BTreeMap<SessionId, Vec<Vec<u8>>>,
+    pub(super) received_events: BTreeMap<SessionId, Vec<Vec<u8>>>,
+    /// The encoded events of the last entry with their receivers, in the order in which they were published.
+    pub(super) last_events: Vec<(SessionId, Vec<u8>)>,
     /// The log time and payload of each command that the machine may keep as part of its state. `rebuild` passes the
     /// kept commands to the new machine, and removes the others from this map.
     log: BTreeMap<Index, (LogTime, Vec<u8>)>,
@@ -101,7 +103,7 @@ impl<M: Operations> Default for Host<M> {
 }
 
 /// The result of a call: the encoded output, or the code that says why there is none.
-type CallResult = Result<Vec<u8>, Code>;
+pub(super) type CallResult = Result<Vec<u8>, Code>;
 
 impl<M: Operations> Host<M> {
     /// Creates a group with the machine's default options.
@@ -156,6 +158,7 @@ impl<M: Operations> Host<M> {
             now: LogTime::ZERO,
             client_count: 0,
             received_events: BTreeMap::new(),
+            last_events: Vec::new(),
             log: BTreeMap::new(),
             always_rebuilds: false,
             machine: PhantomData,
@@ -208,8 +211,31 @@ impl<M: Operations> Host<M> {
     /// Returns the keys of the pending timers, in the order in which they fire.
     #[must_use]
     pub fn timers(&self) -> Vec<TimerKey> {
-        let timers = self.host.timers.iter().flat_map(|timers| timers.iter());
-        timers.map(|timer| timer.key).collect()
+        self.pending_timers().map(|timer| timer.key).collect()
+    }
+
+    /// Returns the pending timers, in the order in which they fire.
+    pub(super) fn pending_timers(&self) -> impl Iterator<Item = &Timer> {
+        self.host.timers.iter().flat_map(|timers| timers.iter())
+    }
+
+    /// Returns the log time that the next entry gets.
+    pub(super) const fn now(&self) -> LogTime {
+        self.now
+    }
+
+    /// Returns how many events the timers that are due would publish at the next entry. This tries a tick on a copy.
+    pub(super) fn due_event_count(&self) -> usize {
+        let (mut copy, mut answers) = (self.rebuilt_copy(), Answers::new());
+        // If a timer panics, the real entry reports that.
+        let _ = copy.apply(
+            self.index().next(),
+            self.now,
+            TERM,
+            Input::Tick,
+            &mut answers,
+        );
+        answers.events().len()
     }
 
     /// If the last entry tried to publish an event to a session that was not open, returns that session.
@@ -289,7 +315,12 @@ impl<M: Operations> Host<M> {
     pub fn alter(&mut self, options: &M::Options) -> Result<(), String> {
         let mut bytes = Vec::new();
         M::write_options(options, &mut bytes);
-        let settings = self.host.altered_settings(&bytes)?;
+        self.alter_encoded(&bytes)
+    }
+
+    /// Like [`Self::alter`], for options that are already encoded.
+    pub(super) fn alter_encoded(&mut self, options: &[u8]) -> Result<(), String> {
+        let settings = self.host.altered_settings(options)?;
         self.apply(Input::Raise(
             Settings::decode(&settings).expect("they were written just now"),
         ));
@@ -351,7 +382,7 @@ impl<M: Operations> Host<M> {
         query: &Q,
         inspect: impl FnOnce(Q::Output<'_>) -> R,
     ) -> R {
-        let answer = answer(&self.host, &DrawnQuery::new(query), Some(session));
+        let answer = answer(&self.host, &DrawnQuery::new(query).0, Some(session));
         inspect(Q::Output::decode(&answer).expect("an answer decodes as its own type"))
     }
 
@@ -495,11 +526,13 @@ impl<M: Operations> Host<M> {
     /// Collects the events that the entry has published, and rebuilds the machine if `always_rebuilds` is set.
     fn after_apply(&mut self, applied: Result<(), Stopped>) {
         applied.unwrap_or_else(|stopped| panic!("the host has stopped: {stopped:?}"));
+        self.last_events.clear();
         for &(session, number) in self.answers.events() {
             let mut pending = self.host.events_after(session, number - 1);
             if let Some((_, event)) = pending.next().filter(|(first, _)| *first == number) {
                 let decodes = M::Event::decode(event.bytes).is_ok();
                 assert!(decodes, "the event at {} does not read back", event.index);
+                self.last_events.push((session, event.bytes.to_vec()));
                 self.received_events
                     .entry(session)
                     .or_default()
@@ -515,7 +548,7 @@ impl<M: Operations> Host<M> {
 /// Runs a query, and returns its encoded answer.
 pub(super) fn answer<M>(
     host: &crate::host::host::Host,
-    DrawnQuery(query): &DrawnQuery<M>,
+    query: &Drawn<M>,
     session: Option<SessionId>,
 ) -> Vec<u8> {
     let mut answer = Vec::new();

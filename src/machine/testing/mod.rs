@@ -33,20 +33,24 @@
 //! # }
 //! impl testing::Workload for Sum {
 //!     fn draw(random: &mut testing::Random) -> testing::Drawn<Self> {
-//!         testing::Drawn::command(&Add { by: random.below(10) })
+//!         testing::Drawn::command(&Add { by: 2 * random.below(10) })
+//!     }
+//!     fn invariants(&self, rules: &mut testing::Invariants) {
+//!         rules.holds("the sum is even", self.0 % 2 == 0);
 //!     }
 //! }
 //! testing::check::<Sum>(testing::seeds(20));
 //! ```
 //!
-//! `check` mainly verifies two properties that every machine must have:
+//! `check` verifies the workload's [rules](Workload::invariants) and its [`Model`], and mainly two properties that
+//! every machine must have:
 //!
 //! * At every index, a machine that is rebuilt from its checkpoint and its kept log entries equals the running machine.
 //!   Both have the same digest, give the same answers to [queries](Workload::draw_query), and behave the same from then
 //!   on.
 //! * A command that repeats the last sequence number of its session gets the first output again.
 //!
-//! A failure names its seed, and `check([seed])` reproduces it.
+//! A failure names its seed, and `check([seed])` reproduces it. It also prints a short script for [`replay`].
 //!
 //! # Older versions
 //!
@@ -131,13 +135,29 @@
 //! This only shows that the new code agrees with itself. To check that it can read the data of the old code, store some
 //! bytes that the old code wrote in a test, and pass them to `restore_old` and `options_of`.
 
+mod attempt;
+mod check;
+mod coverage;
+mod decoding;
+mod generator;
 mod host;
+mod invariants;
 mod law;
+mod model;
+mod observer;
+mod run;
+mod script;
+mod shrinker;
 #[doc(hidden)]
 pub mod snapshot;
+mod transcript;
+mod values;
 mod workload;
 
+pub use check::{check, replay, seeds, unreached};
+pub use decoding::check_decoding;
 pub use host::Host;
-pub use law::{check, check_decoding, seeds};
+pub use invariants::Invariants;
 pub use margay_types::Random;
+pub use model::{AppliedCommand, Model};
 pub use workload::{Drawn, DrawnQuery, Past, Workload};

@@ -1,8 +1,12 @@
-//! The trait `Workload`, with which a state machine supplies random commands and queries to `testing::check`, and the
-//! types that it uses.
+//! The trait `Workload`, with which a state machine supplies random commands, queries and its rules to
+//! `testing::check`, and the types that it uses.
 
 use crate::encoding::codec::Decode;
 use crate::interface::operations::{Command, Operations, Query};
+use crate::testing::invariants::Invariants;
+use crate::testing::model::Model;
+use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::marker::PhantomData;
 use margay_types::{OperationId, Random, SessionId};
@@ -12,6 +16,18 @@ pub trait Workload: Operations {
     /// Whether each timer belongs to a session. If so, `check` requires that no timer is left after all sessions have
     /// ended.
     const TIMERS_END_WITH_SESSIONS: bool = false;
+
+    /// The number of random steps for each seed. Changing it changes what a seed does.
+    const STEPS: u64 = 120;
+
+    /// The number of clients. If it is set, a run begins with that many sessions. Only open sessions send commands, and
+    /// a session that has ended is soon replaced. By default, sessions are opened at random, and ended ones go on
+    /// sending. Changing it changes what a seed does.
+    const SESSIONS: Option<usize> = None;
+
+    /// The kinds of timers that the machine uses. A kind is the first number of a timer's key. `check` reports a kind
+    /// that never fired. Without this list, it can report only the kinds that were set.
+    const TIMER_KINDS: &'static [u64] = &[];
 
     /// Generates the next command. Use few distinct keys and values, so that commands often affect each other.
     fn draw(random: &mut Random) -> Drawn<Self>;
@@ -23,9 +39,9 @@ pub trait Workload: Operations {
         Self::draw(random)
     }
 
-    /// Generates the next command, with access to the state and to earlier outputs. Implement it if commands need
-    /// values that cannot be guessed at random, such as a fencing token or a ticket. By default it calls [`Self::draw`]
-    /// or [`Self::draw_old`].
+    /// Generates the next command, with access to the state and to earlier outputs and events. Implement it if
+    /// commands need values that cannot be guessed at random, such as a fencing token or a ticket. By default it calls
+    /// [`Self::draw`] or [`Self::draw_old`].
     fn draw_from(&self, past: &Past<'_, Self>, random: &mut Random) -> Drawn<Self> {
         match past.version() {
             version if version < Self::VERSION => Self::draw_old(version, random),
@@ -47,6 +63,24 @@ pub trait Workload: Operations {
         let _ = random;
         None
     }
+
+    /// States the rules that the state must obey after each step. `check` calls this for the running machine, and for
+    /// the one that it often rebuilds from a checkpoint.
+    fn invariants(&self, rules: &mut Invariants<'_>) {
+        let _ = rules;
+    }
+
+    /// States the rules that the state must obey at the end of a run. By then all sessions have ended, and all timers
+    /// that do not repeat have fired, including those that other timers have set.
+    fn final_invariants(&self, rules: &mut Invariants<'_>) {
+        rules.mark_as_default();
+    }
+
+    /// Creates the model for one run. By default there is none.
+    #[must_use]
+    fn model() -> Option<Box<dyn Model<Self>>> {
+        None
+    }
 }
 
 /// An encoded command that a `Workload` has generated ("drawn"). `DrawnQuery` wraps this type to hold a query.
@@ -58,7 +92,26 @@ pub struct Drawn<M> {
     machine: PhantomData<fn(&M)>,
 }
 
+impl<M> Clone for Drawn<M> {
+    fn clone(&self) -> Self {
+        Self {
+            bytes: self.bytes.clone(),
+            ..*self
+        }
+    }
+}
+
 impl<M: Operations> Drawn<M> {
+    /// Wraps an operation whose type is not known. Its output cannot be validated.
+    pub(super) fn encoded(operation: OperationId, bytes: Vec<u8>) -> Self {
+        Self {
+            operation,
+            bytes,
+            is_valid_output: |_| true,
+            machine: PhantomData,
+        }
+    }
+
     /// Encodes `command`, so that a `Workload` can return it.
     ///
     /// # Panics
@@ -113,6 +166,8 @@ pub struct Past<'a, M> {
     pub(super) version: u32,
     pub(super) session: Option<SessionId>,
     pub(super) outputs: &'a [PastOutput],
+    /// The encoded events that each session has received, oldest first.
+    pub(super) events: &'a BTreeMap<SessionId, Vec<Vec<u8>>>,
     pub(super) machine: PhantomData<fn(&M)>,
 }
 
@@ -140,5 +195,17 @@ impl<M: Operations> Past<'_, M> {
             .iter()
             .filter(|it| it.operation == C::OPERATION);
         outputs.filter_map(|it| Some((it.session, C::Output::decode(&it.bytes).ok()?)))
+    }
+
+    /// Returns the events that [the sending session](Self::session) has received, oldest first. A real client knows
+    /// only these, and its own outputs.
+    pub fn events(&self) -> impl DoubleEndedIterator<Item = M::Event> {
+        self.session.into_iter().flat_map(|it| self.events_of(it))
+    }
+
+    /// Returns the events that any `session` has received, oldest first.
+    pub fn events_of(&self, session: SessionId) -> impl DoubleEndedIterator<Item = M::Event> {
+        let events = self.events.get(&session).into_iter().flatten();
+        events.filter_map(|bytes| M::Event::decode(bytes).ok())
     }
 }

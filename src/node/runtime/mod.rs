@@ -26,7 +26,6 @@ mod mailbox;
 #[doc(hidden)]
 pub mod security;
 pub mod service_state;
-mod silent_panic;
 mod slots;
 mod sockets;
 mod uring_refusal;
@@ -52,5 +51,4 @@ pub(crate) use kernel::listener::bind;
 pub use kernel::listener::{is_address_in_use, listen};
 pub use loop_counters::LoopCounters;
 pub use security::Security;
-pub use silent_panic::catch_panic_silently;
 pub use sockets::outbox::RingOutbox;

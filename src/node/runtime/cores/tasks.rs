@@ -11,10 +11,10 @@ use crate::runtime::host::resource_limits::raise_limits;
 use crate::runtime::limits::{
     EXECUTOR_IO_MEMORY_BYTES, EXECUTOR_LOCKABLE_BYTES, EXECUTOR_PREEMPT_TIME, EXECUTOR_RING_ENTRIES,
 };
-use crate::runtime::silent_panic::catch_panic_silently;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use glommio::{LocalExecutor, LocalExecutorBuilder, Placement};
+use margay_machine::guard::catch_silently;
 use std::cell::RefCell;
 
 /// Runs the event loop on the calling thread until the loop ends. Returns the result of `CoreLoop::run`.
@@ -68,7 +68,7 @@ fn executor(has_uring: bool, shard_count: usize) -> Result<LocalExecutor, String
     // glommio panics if it cannot start its thread, or if the kernel refuses to create its first io_uring instance. The
     // latter can happen despite the check above, because other processes of the same user may have used up the limit on
     // locked memory.
-    match catch_panic_silently(make) {
+    match catch_silently(make) {
         Ok(Ok(executor)) => Ok(executor),
         Err(message) if message.contains("spawn thread") => {
             Err("it needs a thread, and the limit of threads is reached".to_owned())

@@ -1,12 +1,17 @@
 //! Tests the `lock` machine: the order of grants, timeouts, limits, and the cleanup of ended sessions.
 
 use super::*;
-use margay_machine::testing::{self, Drawn, Host, Random, Workload};
+use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
+use margay_machine::testing::{
+    self, AppliedCommand, Drawn, Host, Invariants, Model, Past, Random, Workload,
+};
 
 const SECOND: Duration = Duration::from_secs(1);
 
 impl Workload for Locks {
     const TIMERS_END_WITH_SESSIONS: bool = true;
+    const SESSIONS: Option<usize> = Some(3);
 
     fn draw(random: &mut Random) -> Drawn<Self> {
         let (name, fence) = (*random.pick(&["a", "b"]), random.below(100));
@@ -16,6 +21,81 @@ impl Workload for Locks {
             1 => Drawn::command(&Confirm { fence }),
             _ => Drawn::command(&Acquire { name, wait }),
         }
+    }
+
+    fn draw_from(&self, past: &Past<'_, Self>, random: &mut Random) -> Drawn<Self> {
+        let fences = Vec::from_iter(past.events().map(|it| it.fence));
+        match random.below(4) {
+            0 if !fences.is_empty() => Drawn::command(&Release {
+                fence: *random.pick(&fences),
+            }),
+            1 if !fences.is_empty() => Drawn::command(&Confirm {
+                fence: *random.pick(&fences),
+            }),
+            _ => Self::draw(random),
+        }
+    }
+
+    fn invariants(&self, rules: &mut Invariants<'_>) {
+        rules.each(
+            "each request is in all tables",
+            self.queues.iter(),
+            |((name, fence), session)| {
+                self.names.get(fence) == Some(name) && self.owned.contains_key(&(**session, *fence))
+            },
+        );
+    }
+
+    fn final_invariants(&self, rules: &mut Invariants<'_>) {
+        let sizes = [
+            self.queues.len(),
+            self.names.len(),
+            self.owned.len(),
+            self.granted_ns.len(),
+        ];
+        rules.equal("nothing outlives the sessions", sizes, [0; 4]);
+    }
+
+    fn model() -> Option<Box<dyn Model<Self>>> {
+        Some(Box::new(Grants::default()))
+    }
+}
+
+/// The newest grant of each lock, as the clients have learned of it: its fence, and its session while that holds it.
+#[derive(Default)]
+struct Grants(BTreeMap<String, (u64, Option<SessionId>)>);
+
+impl Model<Locks> for Grants {
+    fn on_event(&mut self, session: SessionId, outcome: Outcome, rules: &mut Invariants<'_>) {
+        if outcome.is_granted {
+            let previous = self.0.insert(outcome.name, (outcome.fence, Some(session)));
+            rules.each("no lock has two holders", previous, |(_, holder)| {
+                holder.is_none()
+            });
+            rules.each("the fences of a lock rise", previous, |(fence, _)| {
+                *fence < outcome.fence
+            });
+        }
+    }
+
+    fn on_command(&mut self, command: &AppliedCommand<'_, Locks>, rules: &mut Invariants<'_>) {
+        if let Some((Release { fence }, true)) = command.of() {
+            self.0
+                .values_mut()
+                .filter(|it| it.0 == fence)
+                .for_each(|it| it.1 = None);
+        }
+        if let Some((Confirm { fence }, is_confirmed)) = command.of() {
+            let is_holder = self.0.values().any(|it| *it == (fence, command.session()));
+            rules.when("a holder is confirmed", is_holder, is_confirmed);
+        }
+    }
+
+    fn on_session(&mut self, session: SessionId, _: SessionChange, _: &mut Invariants<'_>) {
+        self.0
+            .values_mut()
+            .filter(|it| it.1 == Some(session))
+            .for_each(|it| it.1 = None);
     }
 }
 

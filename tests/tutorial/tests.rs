@@ -2,7 +2,10 @@
 
 use crate::{Finish, Jobs, Limits, News, Status, StatusOf, Submit, Submitted, Want};
 use margay_machine::SessionId;
-use margay_machine::testing::{self, Drawn, Host, Random, Workload};
+use margay_machine::testing::{
+    self, AppliedCommand, Drawn, Host, Invariants, Model, Past, Random, Workload,
+};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 fn job(id: u64, priority: u8) -> Submit {
@@ -69,17 +72,60 @@ fn the_jobs_of_many_sessions_that_end_at_once_come_back_in_slices() {
 }
 
 impl Workload for Jobs {
+    const SESSIONS: Option<usize> = Some(3);
+
     fn draw(random: &mut Random) -> Drawn<Self> {
-        let (id, fence) = (random.below(8), random.below(60));
-        match random.below(4) {
-            0 => Drawn::command(&job(id, 0)),
-            1 => Drawn::command(&Want),
-            _ => Drawn::command(&Finish { id, fence }),
+        match random.below(2) {
+            0 => Drawn::command(&job(random.below(8), 0)),
+            _ => Drawn::command(&Want),
+        }
+    }
+
+    fn draw_from(&self, past: &Past<'_, Self>, random: &mut Random) -> Drawn<Self> {
+        match past.events().find(|_| random.below(8) == 0) {
+            Some(News::Job { id, fence, .. }) => Drawn::command(&Finish { id, fence }),
+            _ => Self::draw(random),
+        }
+    }
+
+    fn model() -> Option<Box<dyn Model<Self>>> {
+        Some(Box::new(NewestFences::default()))
+    }
+}
+
+/// The fence of each job's newest lease.
+#[derive(Default)]
+struct NewestFences(BTreeMap<u64, u64>);
+
+impl Model<Jobs> for NewestFences {
+    fn on_event(&mut self, _: SessionId, news: News, _: &mut Invariants<'_>) {
+        if let News::Job { id, fence, .. } = news {
+            self.0.insert(id, fence);
+        }
+    }
+
+    fn on_command(&mut self, command: &AppliedCommand<'_, Jobs>, rules: &mut Invariants<'_>) {
+        if let Some((Finish { id, fence }, is_done)) = command.of() {
+            let is_wrong = self.0.get(&id) != Some(&fence);
+            rules.when("a wrong fence finishes nothing", is_wrong, !is_done);
         }
     }
 }
 
 #[test]
 fn all_replicas_compute_the_same() {
-    testing::check::<Jobs>(testing::seeds(20));
+    testing::check::<Jobs>(testing::seeds(100));
+}
+
+/// `check` prints this run if `Finish` does not compare the fence. The comments show what happens with that bug.
+#[test]
+fn a_wrong_fence_finishes_nothing() {
+    testing::replay::<Jobs>(
+        r#"
+        open a                   // session 1
+        command a 1:020006726573697a65 // Submit { id: 2, priority: 0, task: "resize" } -> Added
+        command a 2:             // Want -> (); a gets Job { id: 2, fence: 3, task: "resize" }
+        command a 3:0216         // Finish { id: 2, fence: 22 } -> true; a gets Finished(2)
+    "#,
+    );
 }

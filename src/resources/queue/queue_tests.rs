@@ -8,7 +8,7 @@ use alloc::format;
 use alloc::vec;
 use alloc::vec::Vec;
 use core::time::Duration;
-use margay_machine::testing::{self, Drawn, DrawnQuery, Host, Past, Random, Workload};
+use margay_machine::testing::{self, Drawn, DrawnQuery, Host, Invariants, Past, Random, Workload};
 use margay_machine::{
     Answers, Command, CommandHeader, CommandView, Decode, Encode, Input, Registry, Residual,
     SessionId, Term,
@@ -46,7 +46,6 @@ impl Workload for Queues {
     }
 
     fn draw_from(&self, _: &Past<'_, Self>, random: &mut Random) -> Drawn<Self> {
-        self.demand_consistency();
         let leased = self
             .state
             .leased
@@ -69,31 +68,45 @@ impl Workload for Queues {
     fn draw_query(&self, _: &mut Random) -> Option<DrawnQuery<Self>> {
         Some(DrawnQuery::new(&List::new("", 9)))
     }
-}
 
-impl Queues {
-    /// Each count says what is there, and without chores each item is in exactly one place.
-    fn demand_consistency(&self) {
+    fn invariants(&self, rules: &mut Invariants<'_>) {
         for (name, queue) in self.state.queues.iter() {
             let usage = self.store.usage(name);
-            assert_eq!(usage.fresh, self.store.after(queue.cursor).count() as u64);
-            assert_eq!(
+            let after = |place| self.store.after(place).count() as u64;
+            rules.equal(
+                "the fresh items are counted",
+                usage.fresh,
+                after(queue.cursor),
+            );
+            rules.equal(
+                "the delayed items are counted",
                 usage.delayed,
-                self.store.after(queue.last_due).count() as u64
+                after(queue.last_due),
             );
             let piles = [false, true].map(|dead| queue.pile(dead));
             for pile in piles {
-                assert_eq!(pile.count, self.state.pile(pile.id).count() as u64);
-                let chores = self.state.tasks.iter().map(|(it, ())| &it.1);
-                let delays = chores
+                let count = self.state.pile(pile.id).count() as u64;
+                rules.equal("the returned items are counted", pile.count, count);
+                let tasks = self.state.tasks.iter().map(|(it, ())| &it.1);
+                let delays = tasks
                     .filter(|it| matches!(it, DeferredTask::EndDelay(_, id, _) if *id == pile.id));
-                assert_eq!(pile.delayed, delays.count() as u64);
+                rules.equal(
+                    "each delay has a task that ends it",
+                    pile.delayed,
+                    delays.count() as u64,
+                );
             }
             let leases = self.state.leases.iter().filter(|it| it.1.queue == queue.id);
-            assert_eq!(queue.leased, leases.map(|it| it.1.count as u64).sum());
+            let leased = leases.map(|it| it.1.count as u64).sum();
+            rules.equal("the leased items are counted", queue.leased, leased);
+            // This holds only because the runs have so few items that no deferred task is left half done.
             let items = usage.fresh + piles[0].count + piles[1].count + queue.leased;
-            assert_eq!(usage.items, items, "a slice is more than a test has");
+            rules.equal("each item is in exactly one place", usage.items, items);
         }
+    }
+
+    fn final_invariants(&self, rules: &mut Invariants<'_>) {
+        rules.equal("no lease outlives the sessions", self.state.leases.len(), 0);
     }
 }
 

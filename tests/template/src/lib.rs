@@ -67,7 +67,9 @@ impl Residual for Visits {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use margay_machine::testing::{self, Drawn, Host, Random, Workload};
+    use margay_machine::testing::{
+        self, AppliedCommand, Drawn, Host, Invariants, Model, Random, Workload,
+    };
 
     #[test]
     fn visits_are_counted_and_outlive_a_checkpoint() {
@@ -83,9 +85,26 @@ mod tests {
         fn draw(_: &mut Random) -> Drawn<Self> {
             Drawn::command(&Visit)
         }
+
+        fn model() -> Option<Box<dyn Model<Self>>> {
+            Some(Box::new(SeenVisits(0)))
+        }
     }
 
-    /// Random sessions, repetitions and checkpoints: a replica that is rebuilt must equal one that never stopped.
+    /// The test's own count. A model sees each command, event and change of a session, and states the rules.
+    struct SeenVisits(u64);
+
+    impl Model<Visits> for SeenVisits {
+        fn on_command(&mut self, command: &AppliedCommand<'_, Visits>, rules: &mut Invariants<'_>) {
+            if let Some((Visit, output)) = command.of() {
+                self.0 += 1;
+                rules.equal("each visit counts once", output, self.0);
+            }
+        }
+    }
+
+    /// Runs random sessions, repetitions and restarts. The rules must hold, and a replica that is rebuilt must equal
+    /// one that never stopped. A failure prints a short run, which you can paste into a test.
     #[test]
     fn all_replicas_compute_the_same() {
         testing::check::<Visits>(testing::seeds(20));

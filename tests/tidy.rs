@@ -60,3 +60,6 @@ mod questions;
 
 #[path = "tidy/names.rs"]
 mod names;
+
+#[path = "tidy/lanes.rs"]
+mod lanes;

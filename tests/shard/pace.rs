@@ -2,7 +2,7 @@
 
 use crate::client::{Client, GROUP, Session, Told, formed, leader_of};
 use crate::world::World;
-use margay_engine::limits::BACKGROUND_BYTES_PER_SECOND_MIN;
+use margay_engine::limits::{BACKGROUND_BYTES_PER_SECOND_MIN, MemoryUse};
 
 const LARGE: usize = 200 << 10;
 /// What feeds and streams may send in a tick.
@@ -65,35 +65,68 @@ fn a_stream_keeps_to_the_pace_while_clients_write() {
     );
 }
 
-/// The disk of one member is slower than clients write, and never still. It gets the state, falls behind, and needs the
-/// next one.
-#[test]
-fn a_member_that_cannot_keep_up_does_not_fill_the_disks_of_the_others() {
-    let mut world = formed(3, 1);
-    let leader = leader_of(&mut world, GROUP).unwrap();
+/// Writes for four seconds, faster than the disk of one member can follow. That member gets the state, falls behind,
+/// and needs the next one. Returns the member, and the most segments that the leader has had.
+fn outrun_a_member(world: &mut World, memory: Option<MemoryUse>) -> (usize, usize) {
+    let leader = leader_of(world, GROUP).unwrap();
     let slow = (leader + 1) % 3;
-    let mut client = Client::connect(&mut world, leader, 1);
-    let session: Session = client.open(&mut world);
+    world.nodes[slow].disk.set_memory(memory);
+    let mut client = Client::connect(world, leader, 1);
+    let session: Session = client.open(world);
     let mut sequences = 1..;
     let (mut waits, mut segments) = (None, 0);
     for tick in 0..400 {
         world.node(slow).holds_writes = tick % 12 != 0;
-        let told = waits.and_then(|request| client.answer(&world, request));
+        let told = waits.and_then(|request| client.answer(world, request));
         assert!(
             !matches!(told, Some(Told::Refused(_))),
             "{told:?} in tick {tick}"
         );
         if waits.is_none() || told.is_some() {
             let four = sequences.by_ref().take(4);
-            let sent = four.map(|it| client.count_large(&mut world, session, it, LARGE));
+            let sent = four.map(|it| client.count_large(world, session, it, LARGE));
             waits = sent.last();
         }
         world.step();
         segments = segments.max(world.nodes[leader].segments());
     }
     world.node(slow).holds_writes = false;
-    let told = client.wait(&mut world, waits.unwrap());
+    let told = client.wait(world, waits.unwrap());
     assert!(matches!(told, Told::Done(_)), "{told:?}");
+    (slow, segments)
+}
+
+/// A state that was installed and runs has fitted into memory, even if the member never caught up with it.
+#[test]
+fn a_slow_member_with_enough_memory_accepts_each_state_like_one_without_a_limit() {
+    let ticks_to_catch_up = |memory| {
+        let mut world = formed(3, 1);
+        let (slow, _) = outrun_a_member(&mut world, memory);
+        let last_index = |world: &mut World, place| {
+            let mut replicas = world.shard(place).replicas();
+            replicas
+                .find(|it| it.group == GROUP)
+                .unwrap()
+                .replica
+                .last_index()
+        };
+        (0..3_000).position(|_| {
+            world.step();
+            last_index(&mut world, slow) >= last_index(&mut world, (slow + 1) % 3)
+        })
+    };
+    let without_limit = ticks_to_catch_up(None);
+    assert!(without_limit.is_some());
+    assert_eq!(
+        ticks_to_catch_up(Some(MemoryUse::new(0, 1 << 30))),
+        without_limit
+    );
+}
+
+#[test]
+fn a_member_that_cannot_keep_up_does_not_fill_the_disks_of_the_others() {
+    let mut world = formed(3, 1);
+    let (slow, segments) = outrun_a_member(&mut world, None);
     assert!(segments < 21, "{segments} of 24 segments were in use");
     let mut replicas = world.shard(slow).replicas();
     let refills = replicas

@@ -7,6 +7,7 @@ use crate::shard::parts::Environment;
 use crate::shard::replica::checkpoint::incoming_stream::{
     IncomingStream, ReceiveStage, StreamSource,
 };
+use crate::shard::replica::pressure::memory::OfferOutcome;
 use crate::shard::replica::{Group, ShardContext};
 use crate::storage::payload::{CheckpointPointer, TailAction};
 use margay_raft::{Configuration, RefillMode, Role};
@@ -47,6 +48,7 @@ impl Group {
             incoming.offer.effect_chain = host.chain();
         }
         self.reload_state.on_offer_tried(
+            OfferOutcome::Installed,
             incoming.offer.bytes,
             incoming.free_memory_bytes,
             context.now_ns,

@@ -20,6 +20,7 @@ use crate::shard::replica::checkpoint::incoming_stream::{
     IncomingStream, ReceiveStage, StreamNumber, StreamSource,
 };
 use crate::shard::replica::checkpoint::restoring::has_space_for_restore;
+use crate::shard::replica::pressure::memory::OfferOutcome;
 use crate::shard::replica::{ColdResult, Group, ShardContext};
 use crate::storage::payload::{CHUNK_HEADER_BYTES, ChunkHeader};
 use crate::storage::{SpaceLevel, memory_left_for_group, record};
@@ -165,6 +166,9 @@ impl Group {
         at: Position,
         bytes: u64,
     ) -> bool {
+        if self.does_state_fit(context) {
+            self.reload_state.on_state_fits();
+        }
         let is_memory_short = memory_left_for_group(context.log.disk(), self.id()) / 2 <= bytes;
         // When disk space is short, do not unload the machine, and do not prevent it from loading. The chunks need
         // space, and only a running machine can take a checkpoint to free some.
@@ -397,6 +401,7 @@ impl Group {
         };
         let source = incoming.source;
         self.reload_state.on_offer_tried(
+            OfferOutcome::TooLarge,
             incoming.offer.bytes,
             incoming.free_memory_bytes,
             context.now_ns,

@@ -38,7 +38,7 @@ use margay_raft::Replica;
 use margay_types::{GroupId, ReplicaNumber, ShardId};
 use reserve::MemoryReserve;
 
-pub(crate) use unloading::ReloadState;
+pub(crate) use unloading::{OfferOutcome, ReloadState};
 
 /// A command is *heavy* if the memory that it needs when applied is at least the memory limit divided by this number.
 const HEAVY_DIVISOR: u64 = 1_000;

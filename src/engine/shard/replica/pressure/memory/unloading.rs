@@ -42,16 +42,38 @@ impl ReloadState {
     }
 
     /// Records an attempt to load a state that was sent to this replica. `free_bytes` is the memory that was free for
-    /// it, or `u64::MAX` if there is no limit.
-    ///
-    /// Called when the state proved too large. Also called when it was installed, because it may still prove too large
-    /// afterwards. A transfer that ends for another reason says nothing about memory, and is not recorded.
-    pub(crate) fn on_offer_tried(&mut self, state_bytes: u64, free_bytes: u64, at_ns: u64) {
+    /// it, or `u64::MAX` if there is no limit. A transfer that ends for another reason says nothing about memory, and
+    /// is not recorded.
+    pub(crate) fn on_offer_tried(
+        &mut self,
+        outcome: OfferOutcome,
+        state_bytes: u64,
+        free_bytes: u64,
+        at_ns: u64,
+    ) {
         if free_bytes < u64::MAX {
+            let attempts = self.attempts.get_or_insert_default();
             LoadAttempt::new(state_bytes, free_bytes, at_ns)
-                .replace_previous(&mut self.attempts.get_or_insert_default().offered);
+                .replace_previous(&mut attempts.offered);
+            attempts.holds_offered = outcome == OfferOutcome::Installed;
         }
     }
+
+    /// Forgets the latest attempt with an offered state, if the replica still holds that state. Call it when the state
+    /// has proved to fit. A member that is only too slow would otherwise refuse the next state, for ever longer pauses.
+    pub(crate) fn on_state_fits(&mut self) {
+        if let Some(attempts) = &mut self.attempts {
+            attempts.offered.take_if(|_| attempts.holds_offered);
+        }
+    }
+}
+
+/// How an attempt to load an offered state has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum OfferOutcome {
+    /// The state was installed. It may still prove too large afterwards.
+    Installed,
+    TooLarge,
 }
 
 /// A replica's latest attempts to load a state.
@@ -61,6 +83,8 @@ struct ReloadAttempts {
     own: Option<LoadAttempt>,
     /// The latest attempt with a state that the leader offered.
     offered: Option<LoadAttempt>,
+    /// Whether the state of `offered` was installed, and has not been dropped since.
+    holds_offered: bool,
     /// The earliest time at which the replica may read its own checkpoint again.
     retry_ns: u64,
     /// Whether the replica's own checkpoint is being read.
@@ -87,11 +111,7 @@ impl Task for ReloadState {
         let has_caught_up = group.machine.host.applied_index() == commit
             && commit >= group.leader_commit()
             && group.replica.leader().is_some();
-        if has_caught_up
-            && group.machine.state.is_running()
-            && !group.is_rebuilding()
-            && !context.memory.is_exhausted()
-        {
+        if has_caught_up && group.does_state_fit(context) {
             group.reload_state.attempts = None;
         }
     }
@@ -100,6 +120,11 @@ impl Task for ReloadState {
 impl Group {
     pub(crate) fn is_unloaded(&self) -> bool {
         matches!(self.machine.state, MachineState::Unloaded(_))
+    }
+
+    /// Returns whether the machine runs with its whole state, and leaves the node some memory.
+    pub(crate) fn does_state_fit<S: Environment>(&self, context: &ShardContext<S>) -> bool {
+        self.machine.state.is_running() && !self.is_rebuilding() && !context.memory.is_exhausted()
     }
 
     /// Drops the machine to free its memory, and returns `true`. Does nothing and returns `false` while log entries are
@@ -140,8 +165,8 @@ impl Group {
 
     /// Schedules the first attempt to reload. Called when the replica is left without a machine for lack of memory.
     pub(crate) fn on_unloaded<S: Environment>(&mut self, context: &mut ShardContext<S>) {
-        self.reload_state.attempts.get_or_insert_default().retry_ns =
-            context.now_ns + RELOAD_PAUSE_NS;
+        let attempts = self.reload_state.attempts.get_or_insert_default();
+        (attempts.retry_ns, attempts.holds_offered) = (context.now_ns + RELOAD_PAUSE_NS, false);
         self.schedule_visit(context);
     }
 

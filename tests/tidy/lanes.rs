@@ -1,5 +1,7 @@
 //! Tests the script `tests/run`, with a stand-in for Cargo that fails or hangs in a lane.
 
+#![cfg(test)]
+
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 use std::{env, fs};

@@ -79,7 +79,15 @@ fn no_std(source: &Source) -> Vec<Finding> {
 }
 
 /// Where a pure crate may name the standard library in production, and why.
-const STD_FILES: [(&str, &str); 3] = [
+const STD_FILES: [(&str, &str); 5] = [
+    (
+        "src/machine/testing/check.rs",
+        "the check for authors warns on standard error; behind the feature `std`",
+    ),
+    (
+        "src/machine/testing/shrinker.rs",
+        "the check for authors bounds the time for shrinking; behind the feature `std`",
+    ),
     (
         "src/machine/testing/law.rs",
         "the check for authors times `freeze`; behind the feature `std`",

@@ -76,8 +76,8 @@ impl Workload for Jobs {
 
     fn draw(random: &mut Random) -> Drawn<Self> {
         match random.below(2) {
-            0 => Drawn::command(&job(random.below(8), 0)),
-            _ => Drawn::command(&Want),
+            0 => Drawn::command(&Want),
+            _ => Drawn::command(&job(random.below(8), 0)),
         }
     }
 
@@ -123,9 +123,9 @@ fn a_wrong_fence_finishes_nothing() {
     testing::replay::<Jobs>(
         r#"
         open a                   // session 1
-        command a 1:020006726573697a65 // Submit { id: 2, priority: 0, task: "resize" } -> Added
-        command a 2:             // Want -> (); a gets Job { id: 2, fence: 3, task: "resize" }
-        command a 3:0216         // Finish { id: 2, fence: 22 } -> true; a gets Finished(2)
+        command a 1:010006726573697a65 // Submit { id: 1, priority: 0, task: "resize" } -> Added
+        command a 2:             // Want -> (); a gets Job { id: 1, fence: 3, task: "resize" }
+        command a 3:0109         // Finish { id: 1, fence: 9 } -> true; a gets Finished(1)
     "#,
     );
 }

@@ -9,6 +9,7 @@ use crate::testing::coverage::Coverage;
 use crate::testing::host::LOST_STATE;
 use crate::testing::script::{Script, Step};
 use crate::testing::shrinker::{SHRINKING_TIME_MAX, Shrinker, reproduce};
+use crate::testing::transcript::changed_command;
 use crate::testing::values::Values;
 use crate::testing::workload::Workload;
 use alloc::format;
@@ -90,7 +91,8 @@ pub fn unreached<M: Workload>(seeds: impl IntoIterator<Item = u64>) -> Vec<Strin
 }
 
 /// Runs a script that a failure of [`check`] has printed, with the same checks. The script has its commands as bytes,
-/// so it keeps its meaning when the workload draws other ones.
+/// so it keeps its meaning when the workload draws other ones. A token in a command is fixed too, so the script proves
+/// nothing once the machine computes its tokens differently.
 ///
 /// Each line is one step, and `//` begins a comment. `a` stands for any name of a session.
 ///
@@ -113,21 +115,30 @@ pub fn unreached<M: Workload>(seeds: impl IntoIterator<Item = u64>) -> Vec<Strin
 /// After the last line, all sessions are closed, and the remaining timers fire.
 ///
 /// # Panics
-/// If the script cannot be read, or if it fails. The message then shows what each step has done.
-pub fn replay<M: Workload>(script: &str) {
+/// * If the script cannot be read, or if it fails. The message then shows what each step has done.
+/// * If the bytes of a command no longer decode to the value that its comment shows.
+pub fn replay<M: Workload>(text: &str) {
     let types = inspect::<M>();
     let values = Values::new(types.structure());
-    let script = Script::<M>::parse(script).unwrap_or_else(|error| panic!("{error}"));
+    let script = Script::<M>::parse(text).unwrap_or_else(|error| panic!("{error}"));
+    assert!(!script.steps.is_empty(), "the script has no steps");
     for number in 0..REPLAY_COUNT {
         let options = ScriptOptions {
             redraws: false,
             times_freeze: number == 0,
         };
         let attempt = Attempt::of_script(&script, options, values);
-        if attempt.failure.is_some() {
-            let lines = attempt.transcript.lines(values).join("\n    ");
-            panic!("{}\n\n    {lines}\n", reason(&attempt, &types));
+        let lines = attempt.transcript.lines(values).join("\n    ");
+        if let Some((shown, decoded)) = changed_command(text, &lines) {
+            panic!(
+                "the bytes of `{shown}` now mean `{decoded}`. If that is intended, correct the script's comment"
+            );
         }
+        assert!(
+            attempt.failure.is_none(),
+            "{}\n\n    {lines}\n",
+            reason(&attempt, &types)
+        );
     }
 }
 
@@ -142,6 +153,11 @@ struct Summary {
 impl Summary {
     /// Runs the seeds, and panics if one fails.
     fn of<M: Workload>(seeds: impl IntoIterator<Item = u64>) -> Self {
+        assert!(M::STEPS > 0, "`Workload::STEPS` must be at least 1");
+        assert!(
+            M::SESSIONS != Some(0) || M::TAKES_LOOSE_COMMANDS,
+            "`Workload::SESSIONS` must be at least 1, because this machine takes commands only in sessions"
+        );
         let types = inspect::<M>();
         let values = Values::new(types.structure());
         let (mut coverage, mut seed_count, mut first) = (Coverage::default(), 0, None);
@@ -183,13 +199,14 @@ fn failure_text<M: Workload>(seed: u64, original: &Attempt<M>, types: &Types) ->
     paragraphs
         .extend(nondeterministic_draw(seed, original, values).map(|it| format!("Note that {it}.")));
     let count = original.transcript.records().len();
-    match Shrinker::new(original, values).map(Shrinker::shrink) {
-        Some((short, is_complete)) => paragraphs.extend(short_run_text(&short, count, is_complete, types)),
-        None => paragraphs.push(format!(
+    if let Some((short, is_complete)) = Shrinker::new(original, values).map(Shrinker::shrink) {
+        paragraphs.extend(short_run_text(&short, count, is_complete, types));
+    } else {
+        paragraphs.push(format!(
             "This failure cannot be shrunk, because the same {count} steps do not fail in the same way again. It \
              depends on something besides them, such as a static variable, a clock, or the workload's own code. \
              `check([{seed}])` runs the seed again."
-        )),
+        ));
     }
     paragraphs.join("\n\n") + "\n"
 }

@@ -17,6 +17,10 @@ use margay_types::OperationId;
 /// are reported only if none has fired.
 const TIMER_KINDS_MAX: usize = 8;
 
+/// The text for a command whose client gets a failure in place of the output.
+pub(super) const LARGE_OUTPUT: &str =
+    "a command took effect, but its output exceeded `Apply::OUTPUT_BYTES_MAX`";
+
 /// What some runs have reached.
 #[derive(Default)]
 pub(super) struct Coverage {
@@ -29,6 +33,7 @@ pub(super) struct Coverage {
     timers_set: BTreeSet<u64>,
     timers_due: BTreeSet<u64>,
     pub(super) rules: RuleCounts,
+    pub(super) has_large_output: bool,
 }
 
 impl Coverage {
@@ -61,7 +66,7 @@ impl Coverage {
 
     /// Returns a line for each command, event and kind of timer of the machine `M` that never occurred.
     pub(super) fn unreached<M: Workload>(&self, values: Values<'_>) -> Vec<String> {
-        let mut lines = Vec::new();
+        let mut lines = Vec::from_iter(self.has_large_output.then(|| LARGE_OUTPUT.to_string()));
         for (operation, _) in M::outputs()
             .into_iter()
             .filter(|(it, _)| !self.applied.contains(it))

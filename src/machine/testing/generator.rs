@@ -20,6 +20,9 @@ const STEPS_PER_ALTER: u64 = 25;
 /// The average number of steps between two recoveries.
 const STEPS_PER_ERA: u64 = 100;
 
+/// A step does not wait for a timer that is further ahead than this, because many such steps would exhaust log time.
+const AWAITED_TIMER_MAX: Duration = Duration::from_hours(30 * 24);
+
 /// The random numbers of one seed.
 pub(super) struct Generator {
     random: Random,
@@ -52,7 +55,6 @@ impl Generator {
 
     /// Takes all steps of the run, and ends it.
     pub(super) fn drive<M: Workload>(&mut self, run: &mut Run<'_, M>) {
-        assert!(M::STEPS > 0, "`Workload::STEPS` must be at least 1");
         let upgrade_step = self.random.below(M::STEPS);
         (0..M::SESSIONS.unwrap_or(0)).for_each(|_| open(run));
         for step in 0..M::STEPS {
@@ -110,7 +112,14 @@ impl Generator {
                 .into_iter()
                 .for_each(|it| run.take(Step::Expire(it))),
             (4, _) => run.take(Step::Advance(Duration::from_secs(self.random.below(8)))),
-            (5, _) => run.take(Step::Pass(Duration::ZERO)),
+            (5, None) => run.take(Step::Pass(Duration::ZERO)),
+            // These sessions end within a minute or so, and would never see a later timer fire.
+            (5, Some(_)) => {
+                let time = run
+                    .time_to_next_timer()
+                    .filter(|it| *it <= AWAITED_TIMER_MAX);
+                run.take(Step::Pass(time.unwrap_or_default()));
+            }
             (6, _) if M::TAKES_LOOSE_COMMANDS => self.send_command(None, run),
             (0..10, Some(wanted)) if open_count < wanted => open(run),
             _ => self.send_in_session(run),

@@ -5,7 +5,7 @@
 
 use crate::host::host::Host;
 use crate::interface::timers::TimerKey;
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
 use core::fmt::Debug;
@@ -85,6 +85,12 @@ impl<'a> Invariants<'a> {
     #[must_use]
     pub fn is_open(&self, session: SessionId) -> bool {
         self.host.session(session).is_some()
+    }
+
+    /// Returns the open sessions. Unlike [`Self::is_open`], the result can be used in the condition of [`Self::each`].
+    #[must_use]
+    pub fn open_sessions(&self) -> BTreeSet<SessionId> {
+        self.host.sessions().map(|(session, _)| session).collect()
     }
 
     /// Returns whether a timer with this key is pending.

@@ -6,7 +6,8 @@
 use crate::entries::limits::{TIMER_NS_MAX, TIMERS_PER_ENTRY_MAX};
 use crate::guard;
 use crate::interface::context::SessionChange;
-use crate::testing::coverage::Coverage;
+use crate::results::code::Code;
+use crate::testing::coverage::{Coverage, LARGE_OUTPUT};
 use crate::testing::host::{CallResult, Host, SESSION_TIMEOUT_MS};
 use crate::testing::law::Replicas;
 use crate::testing::model::AppliedCommand;
@@ -149,19 +150,24 @@ impl<'a, M: Workload> Run<'a, M> {
 
     /// Fires each timer at its deadline, until only repeating timers are left.
     fn settle_timers(&mut self) {
-        let end = self.host().now().plus_ns(TIMER_NS_MAX);
+        let mut time_left = Duration::from_nanos(TIMER_NS_MAX);
         for _ in 0..SETTLING_TICKS_MAX {
-            let next = self
-                .host()
-                .pending_timers()
-                .find(|it| it.period_ns == 0 && it.deadline <= end);
-            let Some(deadline) = next.map(|it| it.deadline) else {
+            let Some(time) = self.time_to_next_timer().filter(|it| *it <= time_left) else {
                 return;
             };
-            self.pass(Duration::from_nanos(
-                deadline.number().saturating_sub(self.host().now().number()),
-            ));
+            time_left -= time;
+            self.pass(time);
         }
+    }
+
+    /// Returns the time until the next timer that does not repeat is due.
+    pub(super) fn time_to_next_timer(&self) -> Option<Duration> {
+        let next = self.host().pending_timers().find(|it| it.period_ns == 0)?;
+        let time_ns = next
+            .deadline
+            .number()
+            .saturating_sub(self.host().now().number());
+        Some(Duration::from_nanos(time_ns))
     }
 
     fn perform(
@@ -245,6 +251,12 @@ impl<'a, M: Workload> Run<'a, M> {
         };
         self.coverage.on_command(operation, result.is_ok());
         self.transcript.on_result(result.clone());
+        let is_too_large = matches!(result, Err(Code::OutputTooLarge));
+        self.coverage.has_large_output |= is_too_large;
+        assert!(
+            !(is_too_large && self.observer.has_model()),
+            "{LARGE_OUTPUT}, so the model cannot see it"
+        );
         let Ok(output) = result else {
             return self.after_step(&due, &Effect::Nothing);
         };

@@ -17,7 +17,7 @@ extern crate std;
 
 use crate::guard;
 use crate::testing::attempt::{Attempt, ScriptOptions};
-use crate::testing::host::LOST_STATE;
+use crate::testing::host::{LOST_STATE, SESSION_TIMEOUT_MS};
 use crate::testing::law::SLOW_FREEZE;
 use crate::testing::script::{Client, Script, Step};
 use crate::testing::values::Values;
@@ -144,6 +144,15 @@ impl<'a, M: Workload> Shrinker<'a, M> {
                 };
                 script.steps[position] = Step::Expire(client);
                 true
+            });
+            // An `Expire` may be needed only for the time that it takes.
+            self.try_edit(|script| {
+                let expiry = script
+                    .steps
+                    .get_mut(position)
+                    .filter(|it| matches!(it, Step::Expire(_)));
+                let time = Duration::from_millis(SESSION_TIMEOUT_MS.into());
+                expiry.map(|it| *it = Step::Advance(time)).is_some()
             });
             // A `Repeat` restarts one machine too. If that is all that matters, say so.
             self.try_edit(|script| {

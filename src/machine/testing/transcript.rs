@@ -13,6 +13,9 @@ use margay_types::{Index, SessionId};
 /// The column at which the comment of a line begins, unless the step is longer.
 const COMMENT_COLUMN: usize = 24;
 
+/// A command with its output, or an event, is cut off after this many characters of a comment.
+const COMMENT_PART_CHARS_MAX: usize = 300;
+
 /// A step that was taken, and what it has done. The results are missing if the step has failed before it had them.
 pub(super) struct Record<M> {
     pub(super) step: Step<M>,
@@ -172,7 +175,11 @@ impl<M: Operations> Transcript<M> {
                 values.text(Role::Event, bytes)
             ));
         }
-        parts.join("; ")
+        let shortened = |part: String| match part.char_indices().nth(COMMENT_PART_CHARS_MAX) {
+            Some((end, _)) => format!("{}...", &part[..end]),
+            None => part,
+        };
+        Vec::from_iter(parts.into_iter().map(shortened)).join("; ")
     }
 
     /// Returns the clients with their sessions, in the order in which they were opened.
@@ -199,4 +206,30 @@ fn name_at(position: usize) -> String {
     ('a'..='z')
         .nth(position)
         .map_or_else(|| format!("s{}", position + 1), String::from)
+}
+
+/// Compares the commands in the comments of two prints of one script. Returns the first command that differs, as `old`
+/// and `new` show it. A comment that does not begin with the name of its command is the author's own, and is ignored.
+pub(super) fn changed_command<'a>(old: &'a str, new: &'a str) -> Option<(&'a str, &'a str)> {
+    fn commands(script: &str) -> impl Iterator<Item = &str> {
+        let lines = script
+            .lines()
+            .filter(|it| it.trim_start().starts_with("command "));
+        lines.map(|line| {
+            let comment = line.split_once("// ").map_or("", |(_, comment)| comment);
+            let is_timer_note = |(note, _): &(&str, &str)| {
+                note.ends_with("timer fires") || note.ends_with("timers fire")
+            };
+            let command = comment
+                .split_once("; ")
+                .filter(is_timer_note)
+                .map_or(comment, |(_, rest)| rest);
+            let ends = [" -> ", "...", "; "].map(|it| command.find(it));
+            command[..ends.into_iter().flatten().min().unwrap_or(command.len())].trim_end()
+        })
+    }
+    let name = |command: &'a str| command.split([' ', '(']).next();
+    commands(old)
+        .zip(commands(new))
+        .find(|(old, new)| name(old) == name(new) && old != new)
 }

@@ -90,10 +90,11 @@ impl Model<Cache> for Deadlines {
 
 impl Workload for Cache {
     const STEPS: u64 = 40;
+    const SESSIONS: Option<usize> = Some(2);
     const TIMER_KINDS: &[u64] = &[EVICTION];
 
     fn draw(random: &mut Random) -> Drawn<Self> {
-        let (key, seconds) = (random.below(3), *random.pick(&[None, Some(1), Some(10)]));
+        let (key, seconds) = (random.below(3), *random.pick(&[None, Some(1), Some(3_600)]));
         Drawn::command(&Put { key, seconds })
     }
 

@@ -1,5 +1,7 @@
 //! Tests that `testing::check` finds bugs that are planted in three machines, and shrinks each to a few steps.
 
+#![cfg(test)]
+
 mod accounts;
 mod cache;
 mod messages;
@@ -62,10 +64,15 @@ fn steps_of(script: &str) -> Vec<&str> {
 fn assert_found<M: Workload>(bug: Bug, rule: &str, needed: &str) {
     PLANTED.set(Some(bug));
     let message = failure_of(|| testing::check::<M>(testing::seeds(100)));
-    println!("{bug:?}: {message}");
     let (script, broken) = (script_in(&message), format!("the rule `{rule}` is broken"));
-    assert!(message.starts_with("seed ") && message.contains(&broken));
-    assert!(steps_of(script).len() <= 8 && script.contains(needed));
+    assert!(
+        message.starts_with("seed ") && message.contains(&broken),
+        "{message}"
+    );
+    assert!(
+        steps_of(script).len() <= 8 && script.contains(needed),
+        "{message}"
+    );
     assert!(failure_of(|| testing::replay::<M>(script)).contains(&broken));
     PLANTED.set(None);
     testing::replay::<M>(script);

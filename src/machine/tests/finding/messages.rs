@@ -117,9 +117,7 @@ impl Workload for Counter {
 
 fn message_with(flaw: Flaw) -> String {
     FLAW.set(flaw);
-    let message = failure_of(|| testing::check::<Counter>(5..25));
-    println!("{message}");
-    message
+    failure_of(|| testing::check::<Counter>(5..25))
 }
 
 #[test]
@@ -189,4 +187,18 @@ fn a_script_that_cannot_be_read_names_its_line() {
         let message = failure_of(|| testing::replay::<Counter>(script));
         assert!(message.starts_with("line 2 of the script"), "{message}");
     }
+}
+
+#[test]
+fn a_script_whose_bytes_have_changed_their_meaning_fails() {
+    testing::replay::<Counter>(
+        "open a\ncommand a 1:07 // Add(7) -> 9\ncommand a 1:07 // my own words",
+    );
+    let message = failure_of(|| {
+        testing::replay::<Counter>("open a\ncommand a 1:07 // a timer fires; Add(8) -> 1")
+    });
+    assert!(
+        message.starts_with("the bytes of `Add(8)` now mean `Add(7)`"),
+        "{message}"
+    );
 }

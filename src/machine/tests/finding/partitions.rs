@@ -161,8 +161,10 @@ impl Workload for Partitions {
     }
 
     fn invariants(&self, rules: &mut Invariants<'_>) {
-        let without_session = self.members.iter().find(|it| !rules.is_open(**it));
-        rules.equal("each member has a session", without_session, None);
+        let open = rules.open_sessions();
+        rules.each("each member has a session", &self.members, |it| {
+            open.contains(it)
+        });
         rules.each("each owner is a member", &self.owners, |(_, owner)| {
             self.members.contains(owner)
         });

@@ -119,9 +119,10 @@ impl<'a> Advice<'a> {
         if missed.is_empty() {
             return Ok(());
         }
+        let remedy = "lower the load, or take a faster disk: `loadgen floor` shows its own latency";
         let remedy = match self.notes().is_empty() {
-            true => "lower the load, or take a faster disk: `loadgen floor` shows its own latency",
-            false => "remove the causes of the notes above, and tune again",
+            true => remedy.to_owned(),
+            false => format!("first remove the causes of the notes above\nthen {remedy}"),
         };
         Err(Failure::new(
             Exit::ConditionFalse,

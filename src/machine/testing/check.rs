@@ -142,7 +142,7 @@ pub fn replay<M: Workload>(text: &str) {
     }
 }
 
-/// What some seeds that have all passed have left out.
+/// The commands, events, timers and rules that some seeds have never reached. All these seeds have passed.
 struct Summary {
     seed_count: usize,
     /// The sentences about everything but rules.

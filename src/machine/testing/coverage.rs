@@ -21,7 +21,7 @@ const TIMER_KINDS_MAX: usize = 8;
 pub(super) const LARGE_OUTPUT: &str =
     "a command took effect, but its output exceeded `Apply::OUTPUT_BYTES_MAX`";
 
-/// What some runs have reached.
+/// The commands, events, timers and rules that some runs have reached.
 #[derive(Default)]
 pub(super) struct Coverage {
     /// The commands that were drawn, and those that have had an output.

@@ -17,7 +17,7 @@ use margay_types::SessionId;
 /// The beginning of the failure message for a broken rule. The name of the rule and a backtick follow.
 pub(super) const BROKEN_RULE: &str = "the rule `";
 
-/// What an entry has done, apart from firing timers and publishing events.
+/// The effect of an entry, apart from its timers and its events.
 pub(super) enum Effect<'a, M> {
     Command(AppliedCommand<'a, M>),
     Session(SessionId, SessionChange),

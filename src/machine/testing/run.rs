@@ -158,6 +158,8 @@ impl<'a, M: Workload> Run<'a, M> {
             time_left -= time;
             self.pass(time);
         }
+        // Some timer keeps setting a new one. The other timers must not be starved by it.
+        self.pass(time_left);
     }
 
     /// Returns the time until the next timer that does not repeat is due.

@@ -71,7 +71,8 @@ pub trait Workload: Operations {
     }
 
     /// States the rules that the state must obey at the end of a run. By then all sessions have ended, and all timers
-    /// that do not repeat have fired, including those that other timers have set.
+    /// that do not repeat have fired, including those that other timers have set. After 1,000 such
+    /// deadlines, the remaining timers fire together, and those that they set do not.
     fn final_invariants(&self, rules: &mut Invariants<'_>) {
         rules.mark_as_default();
     }

@@ -42,8 +42,8 @@ impl ReloadState {
     }
 
     /// Records an attempt to load a state that was sent to this replica. `free_bytes` is the memory that was free for
-    /// it, or `u64::MAX` if there is no limit. A transfer that ends for another reason says nothing about memory, and
-    /// is not recorded.
+    /// it, or `u64::MAX` if there is no limit. A transfer that neither installs the state nor finds it too large says
+    /// nothing about memory, and is not recorded.
     pub(crate) fn on_offer_tried(
         &mut self,
         outcome: OfferOutcome,

@@ -1,5 +1,6 @@
 //! Nodes at the marks of their memory.
 
+mod reloads;
 mod reserve;
 
 use crate::backups::try_ask;

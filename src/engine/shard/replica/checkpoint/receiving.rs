@@ -167,7 +167,8 @@ impl Group {
         bytes: u64,
     ) -> bool {
         if self.does_state_fit(context) {
-            self.reload_state.on_state_fits();
+            let is_replayed = self.machine.host.applied_index() >= self.replica.commit_index();
+            self.reload_state.on_state_fits(is_replayed);
         }
         let is_memory_short = memory_left_for_group(context.log.disk(), self.id()) / 2 <= bytes;
         // When disk space is short, do not unload the machine, and do not prevent it from loading. The chunks need

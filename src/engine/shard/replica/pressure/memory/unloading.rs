@@ -55,15 +55,20 @@ impl ReloadState {
             let attempts = self.attempts.get_or_insert_default();
             LoadAttempt::new(state_bytes, free_bytes, at_ns)
                 .replace_previous(&mut attempts.offered);
-            attempts.holds_offered = outcome == OfferOutcome::Installed;
+            attempts.was_offered_installed = outcome == OfferOutcome::Installed;
         }
     }
 
-    /// Forgets the latest attempt with an offered state, if the replica still holds that state. Call it when the state
-    /// has proved to fit. A member that is only too slow would otherwise refuse the next state, for ever longer pauses.
-    pub(crate) fn on_state_fits(&mut self) {
+    /// Forgets the attempts that have succeeded. Call it while the replica's state runs and fits. That state is at
+    /// least as new as the replica's own checkpoint, and as any offered state that was installed. A member that is only
+    /// too slow would otherwise wait before each further load, for ever longer pauses.
+    ///
+    /// A load of the replica's own checkpoint has succeeded only if the log `is_replayed`, because the replay may need
+    /// more memory.
+    pub(crate) fn on_state_fits(&mut self, is_replayed: bool) {
         if let Some(attempts) = &mut self.attempts {
-            attempts.offered.take_if(|_| attempts.holds_offered);
+            attempts.own.take_if(|_| is_replayed);
+            attempts.offered.take_if(|_| attempts.was_offered_installed);
         }
     }
 }
@@ -83,8 +88,8 @@ struct ReloadAttempts {
     own: Option<LoadAttempt>,
     /// The latest attempt with a state that the leader offered.
     offered: Option<LoadAttempt>,
-    /// Whether the state of `offered` was installed, and has not been dropped since.
-    holds_offered: bool,
+    /// Whether the state of `offered` was installed.
+    was_offered_installed: bool,
     /// The earliest time at which the replica may read its own checkpoint again.
     retry_ns: u64,
     /// Whether the replica's own checkpoint is being read.
@@ -165,8 +170,8 @@ impl Group {
 
     /// Schedules the first attempt to reload. Called when the replica is left without a machine for lack of memory.
     pub(crate) fn on_unloaded<S: Environment>(&mut self, context: &mut ShardContext<S>) {
-        let attempts = self.reload_state.attempts.get_or_insert_default();
-        (attempts.retry_ns, attempts.holds_offered) = (context.now_ns + RELOAD_PAUSE_NS, false);
+        self.reload_state.attempts.get_or_insert_default().retry_ns =
+            context.now_ns + RELOAD_PAUSE_NS;
         self.schedule_visit(context);
     }
 

@@ -30,9 +30,38 @@ pub(crate) struct WriteTime {
     pub(crate) advice: String,
 }
 
+/// The processors of the nodes that were busy nearly all the time.
+///
+/// A stage ends only when a shard notices that it has ended. So a shard that is busy, or that waits for a core, makes
+/// the disk and the network look slow.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Saturation {
+    /// The cores of the host that the nodes share with the generator.
+    Host,
+    /// At least one shard.
+    Shard,
+}
+
+impl Saturation {
+    const fn advice(self) -> &'static str {
+        match self {
+            Self::Host => {
+                "the host's cores were full, which lengthens every stage; give the nodes their own"
+            }
+            Self::Shard => {
+                "a shard was full, which lengthens every stage; use more groups and shards.cores"
+            }
+        }
+    }
+}
+
 impl WriteTime {
     /// Computes the means from the sums in `times`. Returns `None` if the sample is empty.
-    pub(crate) fn new(times: CommandTimes, settings: &BTreeMap<String, String>) -> Option<Self> {
+    pub(crate) fn new(
+        times: CommandTimes,
+        settings: &BTreeMap<String, String>,
+        saturation: Option<Saturation>,
+    ) -> Option<Self> {
         let mean_us = |sum_ns: u64| sum_ns as f64 / 1e3 / times.commands as f64;
         (times.commands > 0).then(|| Self {
             commands: times.commands,
@@ -41,7 +70,7 @@ impl WriteTime {
             disk_us: mean_us(times.disk_ns),
             quorum_us: mean_us(times.quorum_ns),
             apply_us: mean_us(times.apply_ns),
-            advice: advice(times, settings),
+            advice: advice(times, settings, saturation),
         })
     }
 
@@ -56,32 +85,43 @@ impl WriteTime {
     }
 }
 
-/// Returns the advice for the longest stage. `settings` are the server's settings.
-fn advice(times: CommandTimes, settings: &BTreeMap<String, String>) -> String {
+/// Returns the name of the longest stage, and the advice for it. `settings` are the server's settings.
+fn advice(
+    times: CommandTimes,
+    settings: &BTreeMap<String, String>,
+    saturation: Option<Saturation>,
+) -> String {
     let is_set = |key: &&str| {
         settings
             .get(*key)
             .is_some_and(|it| it != "none" && it != "0")
     };
     let pacing = Vec::from_iter(PACING_SETTINGS.into_iter().filter(is_set)).join(" or ");
+    let unless_saturated = |text| saturation.map_or(text, |it| it.advice());
     let batch = match times.paced_ns > times.batch_ns / 2 {
-        true => &format!("batch: {pacing} held the writes back"),
-        false if is_set(&"disk.iops") => "batch: the disk was busy; disk.iops may be too high",
-        false => "batch: the disk was busy; try disk.iops, or log.in_flight_writes for large ones",
+        // The nodes measure this delay themselves, so it is the cause even if their processors are saturated.
+        true => &format!("{pacing} held the writes back"),
+        false if is_set(&"disk.iops") => {
+            unless_saturated("the disk was busy; disk.iops may be too high")
+        }
+        false => unless_saturated(
+            "the disk was busy; try disk.iops, or log.in_flight_writes for large ones",
+        ),
     };
     let quorum = match pacing.is_empty() {
-        true => "quorum: network and followers; try shards.poll_us, or disk.iops if they throttle",
-        false => &format!("quorum: network and followers, which wait for their disks or {pacing}"),
+        true => "network and followers; try shards.poll_us, or disk.iops if they throttle",
+        false => &format!("network and followers, which wait for their disks or {pacing}"),
     };
-    let disk = "disk: if it throttles, set disk.iops and disk.bandwidth below its limits";
-    let apply = "applying: spread the load over more groups and more shards.cores";
+    let disk = "if it throttles, set disk.iops and disk.bandwidth below its limits";
+    let apply = "spread the load over more groups and more shards.cores";
     let stages = [
-        (times.batch_ns, batch),
-        (times.disk_ns, disk),
-        (times.quorum_ns, quorum),
-        (times.apply_ns, apply),
+        (times.batch_ns, "batch", batch),
+        (times.disk_ns, "disk", unless_saturated(disk)),
+        (times.quorum_ns, "quorum", unless_saturated(quorum)),
+        (times.apply_ns, "applying", unless_saturated(apply)),
     ];
-    stages.into_iter().max().unwrap_or_default().1.to_owned()
+    let (_, stage, text) = stages.into_iter().max().unwrap_or_default();
+    format!("{stage}: {text}")
 }
 
 #[cfg(test)]
@@ -95,14 +135,27 @@ mod tests {
             .map(|(key, value)| (key.to_owned(), value.to_owned()))
             .into();
         let mut times = CommandTimes::default();
-        assert!(WriteTime::new(times, &settings).is_none());
+        assert!(WriteTime::new(times, &settings, None).is_none());
         (times.commands, times.batch_ns, times.disk_ns) = (2, 8_000, 3_000);
-        let told = |times| WriteTime::new(times, &settings).unwrap();
+        let told = |times| WriteTime::new(times, &settings, None).unwrap();
         assert_eq!(told(times).stages()[..2], [("batch", 4.0), ("disk", 1.5)]);
         assert!(told(times).advice.contains("may be too high"));
         times.paced_ns = 7_000;
         assert_eq!(told(times).advice, "batch: disk.iops held the writes back");
         times.apply_ns = 9_000;
         assert!(told(times).advice.contains("shards.cores"));
+    }
+
+    #[test]
+    fn saturated_processors_are_not_mistaken_for_a_slow_disk() {
+        let settings = [("disk.iops".to_owned(), "500".to_owned())].into();
+        let mut times = CommandTimes::default();
+        (times.commands, times.disk_ns) = (1, 3_000);
+        let told = |times, saturation| advice(times, &settings, saturation);
+        assert!(told(times, None).starts_with("disk: if it throttles"));
+        assert!(told(times, Some(Saturation::Host)).starts_with("disk: the host's cores"));
+        assert!(told(times, Some(Saturation::Shard)).starts_with("disk: a shard was full"));
+        (times.batch_ns, times.paced_ns) = (8_000, 7_000);
+        assert!(told(times, Some(Saturation::Host)).ends_with("held the writes back"));
     }
 }

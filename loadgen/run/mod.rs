@@ -46,14 +46,7 @@ pub(crate) fn run(options: &Run) -> Result<(), Failure> {
     let out = ReportDirectory::for_one_run(options.out.as_deref(), options.output)?;
     let mut testbed = prepare(options, console, &stop)?;
     let (report, outcome) = testbed.measure(options, out.as_ref(), console, &stop)?;
-    print_report(console, &report);
-    console.print_status(&report_text::durability_line(
-        &report,
-        out.as_ref().map(ReportDirectory::path),
-    ));
-    if console.output() == Output::Json {
-        console.print_result(&report.json())?;
-    }
+    print_outcome(console, &report, out.as_ref())?;
     outcome?;
     Failure::first_of(
         require_valid(&report),
@@ -85,6 +78,22 @@ pub(crate) fn require_within_limits(fail_if: &[Condition], report: &Report) -> R
     }
     let failure = Failure::new(Exit::ConditionFalse, "a condition of --fail-if is true");
     Err(failure.with("found", missed.join("\n")))
+}
+
+/// Prints the report for a reader, with the directory `out` in which it was saved. Also prints it as JSON, if the user
+/// has asked for that.
+pub(crate) fn print_outcome(
+    console: Console,
+    report: &Report,
+    out: Option<&ReportDirectory>,
+) -> Result<(), Failure> {
+    print_report(console, report);
+    let directory = out.map(ReportDirectory::path);
+    console.print_status(&report_text::durability_line(report, directory));
+    if console.output() == Output::Json {
+        console.print_result(&report.json())?;
+    }
+    Ok(())
 }
 
 /// Prints the results of a run, its warnings and its verdict.

@@ -15,10 +15,10 @@ use crate::plan::sizing::ClusterSize;
 use crate::plan::target::Target;
 use crate::reports::directory::{ReportDirectory, wall_time};
 use crate::reports::parts::{ClockReadings, PartRecord, RunIdentity};
-use crate::reports::report::{CheckReport, FloorUs, Report, ServerVersion, Topology};
+use crate::reports::report::{BUSY_MAX, CheckReport, FloorUs, Report, ServerVersion, Topology};
 use crate::reports::report_text;
 use crate::reports::workload_shape::WorkloadShape;
-use crate::reports::write_time::WriteTime;
+use crate::reports::write_time::{Saturation, WriteTime};
 use crate::servers::build;
 use crate::servers::cluster::{self, Cluster, NodeFacts};
 use crate::servers::coverage::Coverage;
@@ -27,6 +27,7 @@ use crate::servers::processes::Processes;
 use crate::stop::StopFlag;
 use margay_client::clock::now_ns;
 use std::collections::BTreeMap;
+use std::net::ToSocketAddrs;
 use std::time::Duration;
 
 /// A cluster that is ready for load, with the information about it that goes into the report.
@@ -276,10 +277,18 @@ fn report(
     let program = cluster
         .processes()
         .map(|it| it.program().display().to_string());
+    let measured = load.report(workload_shape(&options.part_share()));
+    let are_nodes_local = program.is_some() || options.endpoints.iter().all(|it| is_loopback(it));
+    let saturation = if are_nodes_local && measured.host_busy > Some(BUSY_MAX) {
+        Some(Saturation::Host)
+    } else {
+        let busiest = measured.shard_usage.map(|it| it.busiest);
+        (busiest > Some(BUSY_MAX)).then_some(Saturation::Shard)
+    };
     Report {
         server: program.or_else(|| Some(options.endpoints.join(","))),
         profile: options.nodes.profile.clone(),
-        write_time: WriteTime::new(load.stage_times, &settings),
+        write_time: WriteTime::new(load.stage_times, &settings, saturation),
         settings,
         margay: ServerVersion::parse(&facts.version),
         host: Host::of(cluster.directory()),
@@ -302,8 +311,14 @@ fn report(
             Some(Pin::Cores(cores)) => cores.clone(),
             Some(Pin::Auto) | None => Vec::new(),
         },
-        ..load.report(workload_shape(&options.part_share()))
+        ..measured
     }
+}
+
+/// Returns whether `endpoint` resolves to a loopback address.
+fn is_loopback(endpoint: &str) -> bool {
+    let addresses = endpoint.to_socket_addrs();
+    addresses.is_ok_and(|mut all| all.all(|it| it.ip().is_loopback()))
 }
 
 fn topology(cluster: &Cluster, facts: &NodeFacts, options: &Run) -> Topology {

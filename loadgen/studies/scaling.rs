@@ -347,7 +347,7 @@ mod tests {
                 busiest,
                 mean,
             }),
-            write_time: WriteTime::new(times, &BTreeMap::new()),
+            write_time: WriteTime::new(times, &BTreeMap::new(), None),
             ..report()
         }
     }

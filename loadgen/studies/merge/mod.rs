@@ -13,13 +13,12 @@ mod part_set;
 use crate::console::Console;
 use crate::failure::{Exit, Failure};
 use crate::load::results::command_line;
-use crate::options::{Merge, Output};
+use crate::options::Merge;
 use crate::reports::directory::ReportDirectory;
 use crate::reports::parts::{GroupTotals, MergeRecord};
 use crate::reports::report::{CheckReport, GeneratorReport, Report, Verdict};
-use crate::reports::report_text;
 use crate::reports::workload_shape::WorkloadShape;
-use crate::run::{print_report, require_within_limits};
+use crate::run::{print_outcome, require_within_limits};
 use latencies::MergedLatencies;
 use part_set::{PartSet, SavedPart};
 use std::collections::BTreeMap;
@@ -70,14 +69,7 @@ pub(crate) fn execute(options: &Merge) -> Result<(), Failure> {
             Duration::try_from_secs_f64(started_s).unwrap_or_default(),
         )?;
     }
-    print_report(console, &report);
-    console.print_status(&report_text::durability_line(
-        &report,
-        out.as_ref().map(ReportDirectory::path),
-    ));
-    if console.output() == Output::Json {
-        console.print_result(&report.json())?;
-    }
+    print_outcome(console, &report, out.as_ref())?;
     check?;
     let invalid = Failure::new(Exit::Invalid, "the run is invalid").with("verdict", &verdict.text);
     let validity = verdict.valid.then_some(()).ok_or(invalid);

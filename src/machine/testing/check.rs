@@ -116,12 +116,14 @@ pub fn unreached<M: Workload>(seeds: impl IntoIterator<Item = u64>) -> Vec<Strin
 ///
 /// # Panics
 /// * If the script cannot be read, or if it fails. The message then shows what each step has done.
+/// * If a step is impossible, such as a `repeat` that follows no command.
 /// * If the bytes of a command no longer decode to the value that its comment shows.
 pub fn replay<M: Workload>(text: &str) {
     let types = inspect::<M>();
     let values = Values::new(types.structure());
     let script = Script::<M>::parse(text).unwrap_or_else(|error| panic!("{error}"));
-    assert!(!script.steps.is_empty(), "the script has no steps");
+    // A script with only a comment is valid: a rule for the end can be broken without any step.
+    assert!(!text.trim().is_empty(), "the script has no steps");
     for number in 0..REPLAY_COUNT {
         let options = ScriptOptions {
             redraws: false,
@@ -138,6 +140,10 @@ pub fn replay<M: Workload>(text: &str) {
             attempt.failure.is_none(),
             "{}\n\n    {lines}\n",
             reason(&attempt, &types)
+        );
+        assert!(
+            attempt.transcript.records().len() == script.steps.len(),
+            "some steps of the script are impossible in their place. Only these were taken:\n\n    {lines}\n"
         );
     }
 }
@@ -201,6 +207,11 @@ fn failure_text<M: Workload>(seed: u64, original: &Attempt<M>, types: &Types) ->
     let count = original.transcript.records().len();
     if let Some((short, is_complete)) = Shrinker::new(original, values).map(Shrinker::shrink) {
         paragraphs.extend(short_run_text(&short, count, is_complete, types));
+    } else if original.transcript.has_query_in_ending() {
+        paragraphs.push(format!(
+            "This failure cannot be shrunk, because the query fails only after the last step, when all sessions are \
+             closed and the remaining timers fire. `check([{seed}])` runs the seed again."
+        ));
     } else {
         paragraphs.push(format!(
             "This failure cannot be shrunk, because the same {count} steps do not fail in the same way again. It \

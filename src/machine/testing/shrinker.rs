@@ -133,8 +133,8 @@ impl<'a, M: Workload> Shrinker<'a, M> {
         pairs.any(|pair| self.try_without(&pair));
     }
 
-    /// Tries edits that remove no command, but let other steps go: beginning with the newest version, and moving time
-    /// into the steps that need it.
+    /// Tries to begin with the newest version, to replace steps by simpler ones, and to merge each `Advance` into a
+    /// neighbouring step. These edits often make other steps removable.
     fn simplify_steps(&mut self) {
         self.try_edit(|script| core::mem::replace(&mut script.version, M::VERSION) != M::VERSION);
         for position in (0..self.len()).rev() {
@@ -179,7 +179,8 @@ impl<'a, M: Workload> Shrinker<'a, M> {
         }
     }
 
-    /// Tries a tick in place of the step at `position`, whose only effect may be that it fires a timer.
+    /// If the step at `position` is an `Advance`, tries one `Pass` in place of it and the next step. The next step may
+    /// matter only because its entry fires a timer.
     fn try_tick_instead(&mut self, position: usize) {
         self.try_edit(|script| {
             let Some([Step::Advance(time), next]) = script.steps.get_mut(position..position + 2)
@@ -206,6 +207,9 @@ impl<'a, M: Workload> Shrinker<'a, M> {
             Vec::<(usize, Client)>::from_iter(opened)
         };
         for later in (1..opened(self).len()).rev() {
+            if self.is_out_of_time() {
+                return;
+            }
             let clients = opened(self);
             let Some(&(position, client)) = clients.get(later) else {
                 continue;
@@ -242,6 +246,10 @@ impl<'a, M: Workload> Shrinker<'a, M> {
 
     /// Tries the best script after `edit`, which returns whether it has applied.
     fn try_edit(&mut self, edit: impl FnOnce(&mut Script<M>) -> bool) -> bool {
+        // Even copying a long script takes time, so this check comes first.
+        if self.is_out_of_time() {
+            return false;
+        }
         let mut script = self.best.transcript.script();
         edit(&mut script) && self.try_script(&script, false)
     }
@@ -254,6 +262,9 @@ impl<'a, M: Workload> Shrinker<'a, M> {
     /// Tries `script` without the steps at `positions`, in the ways that the module describes. The script has the same
     /// length as the best one.
     fn try_removal(&mut self, script: &Script<M>, positions: &[usize]) -> bool {
+        if self.is_out_of_time() {
+            return false;
+        }
         let mut shorter = script.clone();
         let mut positions_left = 0..;
         shorter.steps.retain(|_| {

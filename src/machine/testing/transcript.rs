@@ -16,6 +16,9 @@ const COMMENT_COLUMN: usize = 24;
 /// A command with its output, or an event, is cut off after this many characters of a comment.
 const COMMENT_PART_CHARS_MAX: usize = 300;
 
+/// Separates a command from its output in a comment.
+const ARROW: &str = " -> ";
+
 /// A step that was taken, and what it has done. The results are missing if the step has failed before it had them.
 pub(super) struct Record<M> {
     pub(super) step: Step<M>,
@@ -83,6 +86,12 @@ impl<M: Operations> Transcript<M> {
         self.is_ending = true;
     }
 
+    /// Returns whether a query has failed while the run was ending. A script cannot place a query there.
+    pub(super) fn has_query_in_ending(&self) -> bool {
+        let last = self.records.last().map(|it| &it.step);
+        self.is_ending && matches!(last, Some(Step::Query(..)))
+    }
+
     /// Records the result of the current step's command.
     pub(super) fn on_result(&mut self, result: CallResult) {
         self.records.last_mut().expect("a command is a step").result = Some(result);
@@ -148,8 +157,8 @@ impl<M: Operations> Transcript<M> {
             Step::Command(_, drawn, _) | Step::Repeat(drawn) => {
                 let id = drawn.operation.number();
                 let result = match &record.result {
-                    Some(Ok(output)) => format!(" -> {}", values.text(Role::Output(id), output)),
-                    Some(Err(code)) => format!(" -> no output: {code:?}"),
+                    Some(Ok(output)) => format!("{ARROW}{}", values.text(Role::Output(id), output)),
+                    Some(Err(code)) => format!("{ARROW}no output: {code:?}"),
                     None => String::new(),
                 };
                 parts.push(values.text(Role::Command(id), &drawn.bytes) + &result);
@@ -209,9 +218,11 @@ fn name_at(position: usize) -> String {
 }
 
 /// Compares the commands in the comments of two prints of one script. Returns the first command that differs, as `old`
-/// and `new` show it. A comment that does not begin with the name of its command is the author's own, and is ignored.
+/// and `new` show it. A comment that shows neither the name of its command nor an output is the author's own, and is
+/// ignored.
 pub(super) fn changed_command<'a>(old: &'a str, new: &'a str) -> Option<(&'a str, &'a str)> {
-    fn commands(script: &str) -> impl Iterator<Item = &str> {
+    /// Returns the command that each comment shows, and whether an output follows it.
+    fn commands(script: &str) -> impl Iterator<Item = (&str, bool)> {
         let lines = script
             .lines()
             .filter(|it| it.trim_start().starts_with("command "));
@@ -224,12 +235,26 @@ pub(super) fn changed_command<'a>(old: &'a str, new: &'a str) -> Option<(&'a str
                 .split_once("; ")
                 .filter(is_timer_note)
                 .map_or(comment, |(_, rest)| rest);
-            let ends = [" -> ", "...", "; "].map(|it| command.find(it));
-            command[..ends.into_iter().flatten().min().unwrap_or(command.len())].trim_end()
+            let [arrow, dots, semicolon] = [ARROW, "...", "; "].map(|it| command.find(it));
+            // A long comment may have been cut in the middle of the arrow.
+            let cut = command
+                .char_indices()
+                .nth(COMMENT_PART_CHARS_MAX - ARROW.len());
+            let end = [arrow, dots, semicolon, cut.map(|it| it.0)]
+                .into_iter()
+                .flatten()
+                .min();
+            (
+                command[..end.unwrap_or(command.len())].trim_end(),
+                end.is_some() && end == arrow,
+            )
         })
     }
     let name = |command: &'a str| command.split([' ', '(']).next();
-    commands(old)
+    let changed = commands(old)
         .zip(commands(new))
-        .find(|(old, new)| name(old) == name(new) && old != new)
+        .find(|((old, has_output), (new, _))| {
+            !old.is_empty() && old != new && (*has_output || name(old) == name(new))
+        });
+    changed.map(|((old, _), (new, _))| (old, new))
 }

@@ -202,3 +202,22 @@ fn a_script_whose_bytes_have_changed_their_meaning_fails() {
         "{message}"
     );
 }
+
+#[test]
+fn a_script_whose_bytes_now_name_another_command_fails() {
+    let message =
+        failure_of(|| testing::replay::<Counter>("open a\ncommand a 1:07 // Take(7) -> 7"));
+    assert!(
+        message.starts_with("the bytes of `Take(7)` now mean `Add(7)`"),
+        "{message}"
+    );
+}
+
+#[test]
+fn a_script_with_an_impossible_step_fails() {
+    let message = failure_of(|| testing::replay::<Counter>("open a\nadvance 1s\nrepeat 1:07"));
+    assert!(
+        message.starts_with("some steps of the script are impossible"),
+        "{message}"
+    );
+}

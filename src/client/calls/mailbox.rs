@@ -210,7 +210,12 @@ impl EventReader {
     ) -> Poll<Result<E, EventError>> {
         for _ in 0..EVENTS_PER_POLL {
             let next = core::task::ready!(self.poll_next(context));
-            let event = next.unwrap_or(Err(EventError::SessionEnded(Refusal::SessionClosed)))?;
+            let event = next.unwrap_or_else(|| {
+                let why = lock(&self.unread)
+                    .end
+                    .expect("only an ended session has no more events");
+                Err(EventError::SessionEnded(why))
+            })?;
             if is_wanted(&event) {
                 return Poll::Ready(Ok(event));
             }
@@ -246,5 +251,17 @@ mod tests {
             Poll::Ready(Some(Err(EventError::SessionEnded(Refusal::SessionExpired))))
         );
         assert_eq!(next(), Poll::Ready(None));
+    }
+
+    #[test]
+    fn each_wait_after_the_end_gives_the_same_reason() {
+        let (mailbox, mut reader) = mailbox(SessionId::new(1), 0, None);
+        mailbox.end(Refusal::SessionExpired);
+        for _ in 0..3 {
+            assert_eq!(
+                reader.poll_until::<String>(&Context::from_waker(Waker::noop()), &mut |_| true),
+                Poll::Ready(Err(EventError::SessionEnded(Refusal::SessionExpired)))
+            );
+        }
     }
 }

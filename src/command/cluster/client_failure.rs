@@ -52,10 +52,14 @@ pub(crate) fn client_failure(endpoints: &[String], error: ClientError) -> Failur
         ClientError::Submit(SubmitError::TooLarge { bytes_max, .. }) => too_large(bytes_max),
         ClientError::Refused(refusal) => refused(&nodes, &refusal),
         ClientError::OutcomeUnknown(_) | ClientError::NoOutput(_) | ClientError::BadAnswer(_) => {
+            let remedy = match matches!(error, ClientError::NoOutput(_)) {
+                true => "do not repeat it: it was applied",
+                false => "check what is there now, and repeat the command if it had no effect",
+            };
             Failure::new(Code::OutcomeUnknown)
                 .with("nodes", nodes)
                 .with("reason", error)
-                .remedy("check what is there now, and repeat the command if it had no effect")
+                .remedy(remedy)
         }
         ClientError::NoKeyspace(_) | ClientError::NoGroup(_) | ClientError::Submit(_) => {
             refused::about("nodes", nodes).because(error)

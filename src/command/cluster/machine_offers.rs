@@ -141,7 +141,7 @@ impl<'a> MachineOffers<'a> {
 
     /// Returns the newest version of the machine that all answering nodes support, or `None` if one of them lacks the
     /// machine.
-    fn newest(&self, machine: &str) -> Option<u32> {
+    pub(crate) fn newest(&self, machine: &str) -> Option<u32> {
         let newest = |report| offer(report, machine).map(|it| it.newest);
         self.reports.iter().map(newest).min().flatten()
     }

@@ -294,6 +294,11 @@ impl Create {
                     flaws => flaws_failure(&self.machine, flaws).with("changed", "nothing"),
                 }
             }
+            // The nodes cannot encode the default options of an older version, if a newer one has changed their type.
+            KeyspaceRefusal::BadOptions if offers.newest(&self.machine) > Some(1) => failure
+                .because("the machine's version in force does not accept these options")
+                .remedy("if its options differ between versions, give --options with that version's binary")
+                .remedy("margay upgrade status   shows the version in force"),
             KeyspaceRefusal::BadOptions => {
                 failure.because("the machine does not accept these options")
             }

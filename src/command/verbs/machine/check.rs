@@ -163,7 +163,8 @@ fn compare_types(
         .filter(|it| it.machine == name && !(oldest..=newest).contains(&it.version))
     {
         breaks.insert(format!(
-            "{name}: this binary has the versions {oldest} to {newest}, and not {version}"
+            "{name}: this binary has the versions {oldest} to {newest}, and not {version}; \
+             see `VERSION_OLDEST` and `VERSION`"
         ));
     }
     for saved in older.iter().filter(|it| it.machine == name) {

@@ -70,13 +70,15 @@ pub(super) const NOT_MARGAY: Explanation = Explanation {
 
 pub(super) const OUTCOME_UNKNOWN: Explanation = Explanation {
     meaning: "The request was sent, but no answer said what became of it: the connection broke, or the leader lost \
-              its leadership. The request may have been carried out, may still be carried out later, or may be lost.",
+              its leadership. The request may have been carried out, may still be carried out later, or may be lost. \
+              If the reason says that a command was applied, only its output is unknown.",
     danger: "If you assume that it failed and do something else instead, both may happen.",
     done: "The command repeated the request until --timeout was over, which is safe, but got no answer.",
-    remedy: "If the command writes data, check what is there now, and repeat it only if it had no effect: a second run \
-             is a new request. It is safe to repeat exactly the same `margay bootstrap` or `margay keyspace create`, \
-             and the answer says whether it had been done before. `margay keyspace list` and `margay status` show the \
-             current state.",
+    remedy: "If the command writes data, wait until the cluster is healthy, because a new leader may still apply the \
+             request. Then check what is there, and repeat the command only if it had no effect: a second run is a new \
+             request. It is safe to repeat exactly the same `margay bootstrap` or `margay keyspace create`, and the \
+             answer says whether it had been done before. `margay keyspace list` and `margay status` show the current \
+             state.",
     avoid: "Do not change the name or an option when you repeat the command: that makes it a different request, and \
             both may be carried out.",
     concerns: &["--timeout", "margay keyspace list", "margay status"],

@@ -3,11 +3,14 @@
 from collections.abc import Iterator, Mapping, Sequence
 from statistics import geometric_mean, median
 from textwrap import fill
+from typing import Any
 
 import pages
 from pages import Head, Row
 
 Curves = Mapping[str, Sequence[Mapping[str, float]]]
+BulkTimes = Mapping[str, Any]
+Scenes = Mapping[str, Mapping[str, float]]
 
 
 def summary(part, it):
@@ -266,6 +269,43 @@ def healing(it):
               [f"{it['seconds']:.0f} s"])
 
 
+def bulk(it: BulkTimes) -> Iterator[Row]:
+    """Each job reads the data once. The disk's time adds the copies that the job must write."""
+    def cell(seconds: float) -> str:
+        return f"{seconds:.1f} s, {it['mib'] / seconds:,.0f} MiB/s"
+
+    yield Head("bulk", f"job, with {it['mib']:,} MiB",
+               ["Margay", f"etcd v{it['etcd_version']}", "the disk alone", "Margay's time relative to etcd's"])
+    for job, copies in ("restart", 0), ("refill", 1), ("backup", 1), ("restore", 3):
+        ours, theirs, disk = it["margay"][job], it["etcd"][job], it["disk"]["read"] + copies * it["disk"]["write"]
+        yield Row("bulk", job, [cell(ours), cell(theirs), cell(disk), f"{ours / theirs:.2f}"])
+
+
+def kept(it: Scenes) -> Iterator[Row]:
+    def both(name: str) -> list[float]:
+        return [it[scene][name] for scene in ("kept-map", "map")]
+
+    live_mib, disk = it["map"]["live_mib"], both("disk")
+    yield Head("kept", f"{live_mib:,.0f} MiB of values", ["in kept entries", "in a checkpointed `map`"])
+    yield Row("kept", "writes a second", each(both("per_s"), "{:,.0f}"))
+    yield Row("kept", "bytes written to the log per byte put", each(both("log_written"), "{:.2f}"))
+    yield Row("kept", "most disk space, relative to the values", each(disk, "{:.2f}"),
+              "2.2 plus 512 MiB, for kept entries", [disk[0] <= 2.2 + 512 / live_mib, True])
+    yield Row("kept", "time from a restart to the first answer", each(both("restart_s"), "{:.1f}", " s"))
+
+    space = it["stuck"]["second_tenth_mib"], it["stuck"]["last_tenth_mib"]
+    yield Row("scenes", "kept entries, `stuck`: most disk space in the second / last tenth of the run",
+              each(space, "{:,.0f}", " MiB"), "flat", [space[1] <= 1.1 * space[0]] * 2)
+    flow, restart = it["flow"], it["restart"]
+    yield Row("scenes", "kept entries, `flow`: items a second", [f"{flow['per_s']:,.0f}"])
+    yield Row("scenes", "kept entries, `flow`: bytes written / copied per byte pushed",
+              each((flow["log_written"], flow["copied"]), "{:.2f}"), "1.3 / 0",
+              [flow["log_written"] <= 1.3, flow["copied"] == 0])
+    yield Row("scenes", "kept entries, `restart`: time to the first answer / memory of an entry",
+              [f"{restart['restart_s']:.1f} s", f"{restart['entry_bytes']:.0f} bytes"], "30 s / 40 bytes",
+              [restart["restart_s"] <= 30, restart["entry_bytes"] <= 40])
+
+
 def shares(it):
     yield Head("shares", "load",
                ["servers: own / kernel", "generator: own / kernel", "other", "idle", "busiest server functions"])
@@ -283,11 +323,11 @@ def benches(it):
 
 ROWS = {rows.__name__: rows
         for rows in (headline, jobs, curve, keys, speed, bandwidth, connections, groups, spread, tls, drivers, peers,
-                     idle, endurance, followers, overload, crowd, disk, growth, state, events, healing, shares,
-                     benches)}
+                     idle, endurance, followers, overload, crowd, disk, growth, state, events, healing, bulk, kept,
+                     shares, benches)}
 # The marks on the pages, beside those of the hosts and the targets.
-MARKS = ("headline everyday native same_api jobs curve keys speed loads peers resources failures state shares "
-         "benches").split()
+MARKS = ("headline everyday native same_api jobs curve keys speed loads peers resources failures state bulk kept "
+         "scenes shares benches").split()
 
 
 def machine(host):

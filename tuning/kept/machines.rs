@@ -19,6 +19,7 @@ pub(crate) struct Store<'a> {
 
 operations! { Values {
     kept 1 Store<'_>;
+    query 1 Count;
     residual
 } }
 
@@ -56,6 +57,14 @@ impl ApplyKept<Store<'_>> for Values {
     }
 }
 
+impl Answer<Count> for Values {
+    type Output<'a> = u64;
+
+    fn answer(&self, _: Count, _: &View) -> u64 {
+        self.0.len() as u64
+    }
+}
+
 /// Stores nothing but handles, in room that is reserved. So all other memory is Margay's.
 pub(crate) struct Handles {
     room: usize,
@@ -70,7 +79,7 @@ pub(crate) struct Reserve(pub(crate) usize);
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Hold<'a>(pub(crate) &'a str);
 
-/// Asks for the number of handles.
+/// Asks for the number of entries that the machine keeps.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Count;
 

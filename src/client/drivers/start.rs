@@ -7,7 +7,7 @@ use crate::options::Options;
 use crate::protocol::Protocol;
 use crate::tls::Tls;
 #[cfg(not(target_os = "linux"))]
-use getrandom::fill_random;
+use getrandom::fill as fill_random;
 use margay_types::ClientId;
 
 /// Creates the protocol for a client of the cluster at `endpoints`. If `cluster_name` is given, the client accepts only

@@ -28,7 +28,7 @@ use hyper::{HeaderMap, Response};
 use margay_client::clock::now_ns;
 use margay_resources::kv::Authorize;
 use std::any::TypeId;
-use std::future::pending;
+use std::future::{pending, ready};
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
@@ -305,10 +305,12 @@ impl Call {
             .map_err(|_| TOO_MANY)?;
         let (mut writer, response) =
             protocol::stream_response(self.encoding, pool, Arc::clone(&self.connection.hang_up));
+        let mut is_answered = false;
         if let (StreamKind::KeepAlive, Encoding::Json) = (kind, self.encoding)
             && let Some(first) = self.renew_first().await?
         {
             writer.send(first).await?;
+            is_answered = self.reader.has_ended();
         }
         thread.spawn(async move {
             let (closed, needs_leader, timed_out) = (
@@ -318,6 +320,9 @@ impl Call {
             );
             let result: Result<()> = tokio::select! {
                 biased;
+                // A JSON client that sends a single renewal parses the whole response as one value. An error after the
+                // result would make that value invalid, and the client would treat its successful renewal as failed.
+                () = ready(()), if is_answered => Ok(()),
                 interruption = await_interruption(&door_state) => Err(interruption),
                 result = Box::pin(self.serve(kind, &mut writer)) => result,
                 () = closed => return door_state.metrics.note_handled(method, Some(Code::Canceled)),

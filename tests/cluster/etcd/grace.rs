@@ -53,7 +53,8 @@ fn a_lease_of_two_seconds_outlasts_a_killed_and_a_paused_door_once_for_each_rene
     demand_end(&cluster, "alive");
 }
 
-/// Patroni takes an answer without a time to live for the end of its lease.
+/// Patroni takes an answer without a time to live for the end of its lease. It also parses the whole body as one JSON
+/// value, so no error may follow the renewal's result.
 #[test]
 fn a_door_that_stops_tells_of_a_renewal_that_was_under_way() {
     let cluster = cluster(1);
@@ -69,7 +70,7 @@ fn a_door_that_stops_tells_of_a_renewal_that_was_under_way() {
     let said = std::io::read_to_string(renewal).unwrap();
     // On a slow host the door ends first, and the client knows that it has no answer.
     assert!(
-        said.contains(r#""TTL":"600""#) || !said.contains(" 200 "),
+        !said.contains(" 200 ") || (said.contains(r#""TTL":"600""#) && !said.contains("error")),
         "{said}"
     );
 }

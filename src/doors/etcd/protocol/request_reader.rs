@@ -12,7 +12,7 @@ use crate::etcd::limits::{INLINE_ITEMS_MAX, ITEM_BYTES, RequestLimits, SMALL_BYT
 use crate::memory_pool::{MemoryPool, Reservation, ReserveError};
 use bytes::{Buf, Bytes, BytesMut};
 use http_body_util::BodyExt;
-use hyper::body::Incoming;
+use hyper::body::{Body, Incoming};
 use serde_json::Value;
 use std::any::Any;
 
@@ -84,6 +84,17 @@ impl RequestReader {
             check_size(self.buffer.len(), self.buffer_bytes_max)?;
             self.receive().await?;
         }
+    }
+
+    /// Returns whether `next` is known to have no further message, without waiting for the client. The result can be
+    /// false for a body of unknown length whose end has not been read yet.
+    pub(in crate::etcd) fn has_ended(&self) -> bool {
+        let is_read = match &self.body {
+            None => true,
+            Some(Source::Direct(body)) => body.is_end_stream(),
+            Some(Source::ReadAhead(_)) => false,
+        };
+        is_read && self.buffer.trim_ascii().is_empty()
     }
 
     /// Limits the size of an incomplete message in the buffer. `next` decodes on the current thread, and this limit

@@ -9,8 +9,6 @@ use tempfile::TempDir;
 
 /// The prefix of the folders' names.
 const PREFIX: &str = "margay-test-";
-/// The name of the last component of `<target>/<profile>/deps`, where Cargo puts test executables.
-const DEPS_FOLDER: &str = "deps";
 
 /// A temporary folder that is removed when this value is dropped. If this process is killed, a later test run removes
 /// the folder.
@@ -46,7 +44,7 @@ impl TestFolder {
 /// Returns the folder in which test folders are created. This is the first of these that applies:
 ///
 /// * `TMPDIR`, if it is set.
-/// * `<target>/tmp`, if the test executable is in Cargo's `deps` folder.
+/// * `<target>/tmp`, if the test executable is where Cargo has built it.
 /// * The system's temporary folder. It comes last because it is often in memory, and a node warns if its data is stored
 ///   there.
 pub(super) fn parent() -> PathBuf {
@@ -55,9 +53,35 @@ pub(super) fn parent() -> PathBuf {
         return system_temp;
     }
     let program = std::env::current_exe().unwrap_or_default();
-    let target_folder = program
-        .parent()
-        .filter(|folder| folder.ends_with(DEPS_FOLDER))
-        .and_then(|folder| folder.ancestors().nth(2));
-    target_folder.map_or(system_temp, |target| target.join("tmp"))
+    target_folder_of(&program).map_or(system_temp, |target| target.join("tmp"))
+}
+
+/// Returns Cargo's target folder if `program` is in `<target>/<profile>/build/<package>/<hash>/out`, where Cargo puts
+/// test executables.
+fn target_folder_of(program: &Path) -> Option<&Path> {
+    let out = program.parent().filter(|it| it.ends_with("out"))?;
+    let build = out.ancestors().nth(3).filter(|it| it.ends_with("build"))?;
+    build.ancestors().nth(2)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Cargo does not promise its layout. If the layout changes, test clusters silently move to the system's temporary
+    /// folder, so this test looks at a real executable.
+    #[test]
+    fn the_target_folder_is_found_from_a_test_executable() {
+        let program = std::env::current_exe().unwrap();
+        let target = target_folder_of(&program).unwrap();
+        let profile = program.strip_prefix(target).unwrap().iter().next().unwrap();
+        assert!(target.join(profile).join("build/margay").is_dir());
+    }
+
+    #[test]
+    fn an_installed_program_has_no_target_folder() {
+        for program in ["/usr/bin/server", "/opt/server/release/1/bin/out/server"] {
+            assert_eq!(target_folder_of(Path::new(program)), None);
+        }
+    }
 }

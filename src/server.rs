@@ -83,7 +83,6 @@ impl Server {
     }
 
     /// Parses the process's command line, runs the subcommand, and returns the exit code.
-    #[must_use]
     pub fn main(self) -> ExitCode {
         allocator::tune();
         self.execute(std::env::args_os()).into()

@@ -243,10 +243,10 @@ impl Cluster {
             let genesis = genesis.encode();
             self.admin(place, &Bootstrap { genesis });
         }
-        for place in 0..usize::from(NODES) {
+        for (place, node) in self.nodes.iter_mut().enumerate() {
             for other in (0..usize::from(NODES)).filter(|other| *other != place) {
                 let life = ProcessLife::new(other as u64 + 1);
-                self.nodes[place].shard.on_peer_up(peer(other), life);
+                node.shard.on_peer_up(peer(other), life);
             }
         }
         self.until_led(1);

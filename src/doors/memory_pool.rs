@@ -107,7 +107,7 @@ impl Reservation {
             |used: usize| Some(used - old_cost + new_cost).filter(|it| *it <= shared.bytes_max);
         if shared
             .used_bytes
-            .fetch_update(Relaxed, Relaxed, update)
+            .try_update(Relaxed, Relaxed, update)
             .is_err()
         {
             shared.exhausted.notify_waiters();

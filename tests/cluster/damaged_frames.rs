@@ -65,7 +65,7 @@ fn carry(mut from: &TcpStream, mut to: &TcpStream, flips: &Flips) -> std::io::Re
         };
         if due.is_some_and(|it| it <= now())
             && left
-                .fetch_update(Relaxed, Relaxed, |it| it.checked_sub(1))
+                .try_update(Relaxed, Relaxed, |it| it.checked_sub(1))
                 .is_ok()
         {
             piece[usize::try_from(random.below(count as u64)).expect("it is small")] ^=

@@ -26,10 +26,10 @@ fn nodes_with_different_numbers_of_shards_serve_through_kills_and_clients_do_not
     let mut cluster = Cluster::with_groups_on(GROUPS, &SHARDS);
     let mut load = Load::start(&cluster, Shape::default());
     load.advance(500);
-    for place in 0..SHARDS.len() {
-        cluster.nodes[place].kill();
+    for node in &mut cluster.nodes {
+        node.kill();
         load.advance(100);
-        cluster.nodes[place].start();
+        node.start();
         load.advance(100);
     }
     load.advance(3_000);

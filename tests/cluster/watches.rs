@@ -305,7 +305,7 @@ fn a_watch_in_a_shell_names_each_large_value_that_it_leaves_out() {
     let watch = Verb::start(&cluster, &["kv", "watch", "kv", "k"]);
     watch.says("watching");
     watch.signal(Signal::STOP);
-    let [first, second, last] = [b'a', b'b', b'c'].map(|byte| put(&kv, b"k", &vec![byte; 70_000]));
+    let [first, second, last] = b"abc".map(|byte| put(&kv, b"k", &vec![byte; 70_000]));
     watch.signal(Signal::CONT);
     watch.says(&format!("{last}\tput\tk\tc"));
     eventually("a word about the others", || {

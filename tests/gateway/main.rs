@@ -1,6 +1,5 @@
 //! Described machines on real nodes, from the shell, through the gateway, and from other languages.
 
-#![expect(clippy::unwrap_used, reason = "a helper of tests fails its test")]
 #![expect(
     clippy::disallowed_methods,
     reason = "real processes run by the real clock"

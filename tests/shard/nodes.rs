@@ -175,8 +175,8 @@ fn nodes_find_each_other_after_all_got_new_addresses() {
     let new = |place: usize| NodeAddress::next(&rows[place], format!("new-{place}:7400"));
     let set = AddressesSet((0..3).map(new).collect());
     (0..3).for_each(|place| world.crash(place));
-    for place in 0..3 {
-        world.node(place).address = set.0[place].address.clone();
+    for (place, moved) in set.0.iter().enumerate() {
+        world.node(place).address = moved.address.clone();
         world.start(place);
     }
     world.steps(200);

@@ -1,7 +1,5 @@
 //! Submits the job with the id and the task of its arguments, whatever fails meanwhile.
 
-#![expect(clippy::print_stdout, reason = "it is a program")]
-
 use jobs::{Jobs, Submit};
 use margay_client::{ClientError, sync::Client};
 

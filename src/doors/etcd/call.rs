@@ -262,10 +262,10 @@ impl Call {
         })
     }
 
-    /// Admits a streaming call, spawns the task that produces its messages, and returns the response that carries them.
-    async fn open(mut self, method: Method, kind: StreamKind) -> Result<Response<Body>> {
+    /// Lets a gRPC watch or keep-alive stream buffer requests before its handler asks for them. Does nothing for other
+    /// streams.
+    fn start_reading_ahead(&mut self, kind: StreamKind) {
         match kind {
-            // Only gRPC watch and keep-alive streams buffer requests before their handler asks for them.
             _ if self.encoding == Encoding::Json => {}
             StreamKind::Watch => {
                 let throttle = self.connection.throttle.clone();
@@ -278,6 +278,11 @@ impl Call {
             StreamKind::Range | StreamKind::Observe | StreamKind::Health | StreamKind::Snapshot => {
             }
         }
+    }
+
+    /// Admits a streaming call, spawns the task that produces its messages, and returns the response that carries them.
+    async fn open(mut self, method: Method, kind: StreamKind) -> Result<Response<Body>> {
+        self.start_reading_ahead(kind);
         self.admit(method)?;
         let door_state = Arc::clone(&self.door_state);
         let (semaphore, pool, thread) = match kind {

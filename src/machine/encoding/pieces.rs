@@ -266,6 +266,28 @@ mod tests {
         assert_eq!(Stream::of(bytes).bytes(), Err(DecodeError));
     }
 
+    /// The arena lives until a whole snapshot is decoded. If it kept owned values too, a restore would need twice the
+    /// memory of the state.
+    #[cfg(feature = "postcard")]
+    #[test]
+    fn only_borrowed_values_are_copied_into_the_arena() {
+        use crate::{Decode, Encode};
+        use alloc::string::String;
+
+        let value = (String::from("owned"), 1.5_f64, 'é');
+        let mut bytes = Vec::new();
+        value.encode(&mut bytes);
+
+        let (mut stream, arena) = (Stream::of(bytes.clone()), Arena::default());
+        assert_eq!(Decode::decode_from(&mut stream, &arena), Ok(value));
+        assert!(arena.0.get().is_none());
+
+        let mut stream = Stream::of(bytes);
+        let borrowed = Decode::decode_from(&mut stream, &arena);
+        assert_eq!(borrowed, Ok(("owned", 1.5_f64, 'é')));
+        assert_eq!(arena.0.get().unwrap().bytes, b"owned");
+    }
+
     #[test]
     fn dropping_a_long_arena_does_not_overflow_the_stack() {
         let arena = Arena::default();

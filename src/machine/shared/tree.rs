@@ -231,8 +231,8 @@ fn count_leading<K, T>(items: &[T], is_before: impl Fn(&T) -> bool) -> usize {
     if core::mem::needs_drop::<K>() {
         return items.partition_point(is_before);
     }
-    let pairs = items.chunks_exact(2).filter(|pair| is_before(&pair[1]));
-    let at = 2 * pairs.count();
+    let (pairs, _) = items.as_chunks();
+    let at = 2 * pairs.iter().filter(|[_, second]| is_before(second)).count();
     at + usize::from(items.get(at).is_some_and(&is_before))
 }
 

@@ -344,7 +344,7 @@ impl Configuration {
         if !after.is_empty() {
             return Err(ConfigurationError::Malformed);
         }
-        let mut members = rest.chunks_exact(MEMBER_BYTES).filter_map(decode_member);
+        let mut members = rest.as_chunks().0.iter().map(decode_member);
         let [voters, outgoing_voters, learners] =
             counts.map(|count| members.by_ref().take(count).collect());
         let configuration = Self {
@@ -358,12 +358,12 @@ impl Configuration {
     }
 }
 
-fn decode_member(bytes: &[u8]) -> Option<Member> {
-    let &[number_low, number_high, node_low, node_high] = bytes.first_chunk::<MEMBER_BYTES>()?;
-    Some(Member {
+fn decode_member(bytes: &[u8; MEMBER_BYTES]) -> Member {
+    let &[number_low, number_high, node_low, node_high] = bytes;
+    Member {
         number: ReplicaNumber::new(u16::from_le_bytes([number_low, number_high])),
         node: NodeId::new(u16::from_le_bytes([node_low, node_high])),
-    })
+    }
 }
 
 fn contains(list: &[Member], number: ReplicaNumber) -> bool {

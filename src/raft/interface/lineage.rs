@@ -104,9 +104,7 @@ impl Lineage {
         {
             return None;
         }
-        let records = bytes
-            .chunks_exact(TERM_RECORD_BYTES)
-            .map(TermRecord::decode);
+        let records = bytes.as_chunks().0.iter().map(TermRecord::decode);
         let records: Vec<TermRecord> = records.collect::<Option<_>>()?;
         let is_sorted = records.is_sorted_by(|a, b| a.term < b.term);
         is_sorted.then_some(Self { records })
@@ -221,7 +219,7 @@ impl TermRecord {
             .filter(|_| contradicts)
     }
 
-    fn decode(bytes: &[u8]) -> Option<Self> {
+    fn decode(bytes: &[u8; TERM_RECORD_BYTES]) -> Option<Self> {
         let (term, bytes) = bytes.split_first_chunk()?;
         let (mark, bytes) = bytes.split_first_chunk()?;
         let (first, last) = bytes.split_first_chunk()?;

@@ -126,8 +126,8 @@ impl Memory {
             _ => return None,
         };
         let mut members = Vec::with_capacity(count);
-        for bytes in rest.chunks_exact(MEMBER_BYTES) {
-            let number = u16::from_le_bytes([*bytes.first()?, *bytes.get(1)?]);
+        for bytes in rest.as_chunks::<MEMBER_BYTES>().0 {
+            let number = u16::from_le_bytes([bytes[0], bytes[1]]);
             let promises = MemberPromises {
                 committed: position_at(bytes, 8, 16)?,
                 matched: position_at(bytes, 12, 24)?,

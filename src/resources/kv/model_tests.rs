@@ -61,7 +61,8 @@ fn draw_txn(random: &mut Random, depth: u32) -> Txn<'static> {
                 )
             }
             _ => {
-                let value = Some(*random.pick(&WORDS)).filter(|_| random.chance(7, 8));
+                let word = *random.pick(&WORDS);
+                let value = random.chance(7, 8).then_some(word);
                 let lease =
                     *random.pick(&[None, Some(0), Some(0), Some(0), Some(0), Some(1), Some(2)]);
                 put(random.pick::<&[u8]>(&WORDS), value, lease)

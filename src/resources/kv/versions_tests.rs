@@ -187,7 +187,7 @@ fn versions_answer_and_are_encoded_like_plain_maps_and_so_are_their_frozen_copie
                     [b'k', random.below(key_count) as u8],
                     Position::new(revision, change),
                 );
-                let value = Some([revision as u8; 2]).filter(|_| random.below(4) > 0);
+                let value = (random.below(4) > 0).then_some([revision as u8; 2]);
                 model.change(&key, value.as_ref().map(|it| &it[..]), at);
                 match value {
                     Some(value) => _ = versions.put(&key[..].into(), Some(&value), Some(7), at),

@@ -485,10 +485,10 @@ fn note_records(
         let key = (view.index(), view.term());
         let is_new = !observed.entries.contains_key(&key);
         if is_new && entry.kind == EntryKind::Expire {
-            let ids = entry.payload.chunks_exact(8);
-            expiries.extend(ids.map(|id| SessionExpiry {
+            let (ids, _) = entry.payload.as_chunks();
+            expiries.extend(ids.iter().map(|id| SessionExpiry {
                 group: view.group(),
-                session: SessionId::new(u64::from_le_bytes(id.try_into().expect("8 bytes"))),
+                session: SessionId::new(u64::from_le_bytes(*id)),
                 entry: key,
             }));
         }

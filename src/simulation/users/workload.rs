@@ -258,12 +258,8 @@ impl ClientSession {
 /// # Errors
 /// Fails if `output` does not have 24 bytes.
 pub fn bench_output(output: &[u8]) -> Result<(u64, u64, u64), String> {
-    let numbers: Vec<u64> = output
-        .chunks_exact(8)
-        .map(|bytes| u64::from_le_bytes(bytes.try_into().expect("8 bytes")))
-        .collect();
-    match numbers[..] {
-        [count, hash, total] if output.len() == 24 => Ok((count, hash, total)),
+    match output.as_chunks() {
+        (&[count, hash, total], []) => Ok([count, hash, total].map(u64::from_le_bytes).into()),
         _ => Err(format!("an output of bench has {} bytes", output.len())),
     }
 }

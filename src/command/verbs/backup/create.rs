@@ -77,7 +77,7 @@ impl Create {
         let node = self
             .data
             .as_deref()
-            .map(|data| open_stopped_node(data, Some(&*path).filter(|_| !is_stream), console))
+            .map(|data| open_stopped_node(data, (!is_stream).then_some(&*path), console))
             .transpose()?;
         let mut pacer = Pacer::new(console, self.rate);
         pacer.catch_signals();

@@ -40,7 +40,7 @@ impl<'a> StagingSpace<'a> {
             let sum = staged.checked_add(bytes)?;
             (staged == 0 || sum <= STAGED_BYTES_MAX).then_some(sum)
         };
-        let added = staged_bytes.fetch_update(Ordering::AcqRel, Ordering::Acquire, add_if_fitting);
+        let added = staged_bytes.try_update(Ordering::AcqRel, Ordering::Acquire, add_if_fitting);
         added.ok().map(|_| Self {
             staged_bytes,
             bytes,

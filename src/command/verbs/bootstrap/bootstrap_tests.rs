@@ -258,8 +258,8 @@ fn of_two_bootstraps_at_once_one_forms_its_cluster_and_the_other_changes_nothing
             attempts.map(|attempt| attempt.join().expect("no panic").is_ok())
         });
         assert_eq!(formed.iter().filter(|it| **it).count(), 1, "round {round}");
-        let left = Some("left".to_owned()).filter(|_| formed[0]);
-        let right = Some("right".to_owned()).filter(|_| formed[1]);
+        let left = formed[0].then(|| "left".to_owned());
+        let right = formed[1].then(|| "right".to_owned());
         assert_eq!(
             (one.cluster(), three.cluster()),
             (left.clone(), right.clone())

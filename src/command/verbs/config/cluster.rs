@@ -184,7 +184,7 @@ impl Unset {
         let checked = self.setting.check(value);
         checked.map_err(|refusal| changes::change_failure(&refusal, None))?;
         let put = (self.setting.name.to_owned(), value);
-        request_settings(globals, Some(put).filter(|_| !self.dry_run))?;
+        request_settings(globals, (!self.dry_run).then_some(put))?;
         print(console, vec![Row::new(self.setting, value)], self.dry_run);
         Ok(())
     }

@@ -52,7 +52,7 @@ impl RecentCount {
         let period = period_at(now_ns);
         let last = participant.0.replace(period);
         if last != Some(period) {
-            let _ = self.0.fetch_update(Relaxed, Relaxed, |word| {
+            let _ = self.0.try_update(Relaxed, Relaxed, |word| {
                 let mut counts = Counts::of(word, period);
                 counts.current = counts.current.saturating_add(1);
                 Some(counts.word())

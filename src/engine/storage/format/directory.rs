@@ -361,9 +361,8 @@ impl Directory {
                 found: header.sequence.get(),
             });
         }
-        let runs = encoded[DIRECTORY_HEADER_BYTES..]
-            .chunks_exact(RUN_BYTES)
-            .enumerate();
+        let (runs, _) = encoded[DIRECTORY_HEADER_BYTES..].as_chunks();
+        let runs = runs.iter().enumerate();
         let runs = runs.map(|(number, bytes)| parse_run(bytes).ok_or(DirectoryError::Run(number)));
         Ok(Self {
             sequence,
@@ -380,7 +379,7 @@ impl Directory {
     }
 }
 
-fn parse_run(bytes: &[u8]) -> Option<Run> {
+fn parse_run(bytes: &[u8; RUN_BYTES]) -> Option<Run> {
     let layout = RunLayout::ref_from_bytes(bytes).ok()?;
     let class = RunClass::from_number(layout.class.get())?;
     let (first, count) = (layout.first.get(), layout.count.get());

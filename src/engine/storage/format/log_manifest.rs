@@ -164,7 +164,7 @@ impl LogManifest {
         if count > limits::SEGMENTS_MAX || entries.len() != count * ENTRY_BYTES {
             return Err(ManifestError::InvalidBody);
         }
-        let segments = entries.chunks_exact(ENTRY_BYTES).map(parse_entry);
+        let segments = entries.as_chunks().0.iter().map(parse_entry);
         let segments = segments
             .collect::<Option<Vec<_>>>()
             .ok_or(ManifestError::InvalidBody)?;
@@ -181,7 +181,7 @@ impl LogManifest {
     }
 }
 
-fn parse_entry(bytes: &[u8]) -> Option<SegmentEntry> {
+fn parse_entry(bytes: &[u8; ENTRY_BYTES]) -> Option<SegmentEntry> {
     let entry = EntryLayout::ref_from_bytes(bytes).ok()?;
     let full = FullSegment {
         first_sequence: entry.first_sequence.get(),

@@ -322,7 +322,7 @@ impl NodeManifest {
         let (replacements, genesis) =
             trailer.split_at_checked((replacements_length & !HAS_RECOVERY).into())?;
         let name = header.name.get(..usize::from(header.name_length.get()))?;
-        let logs = logs.chunks_exact(LOG_BYTES).map(|log| {
+        let logs = logs.as_chunks::<LOG_BYTES>().0.iter().map(|log| {
             let log = LogLayout::ref_from_bytes(log).ok()?;
             Some(LogListing {
                 id: log.id.get(),

@@ -123,11 +123,11 @@ pub fn watch(
     gauge.sample();
     let measure = move || {
         prepare_thread();
-        for count in 1_u64.. {
-            thread::sleep(gauge.sample());
-            if count.is_multiple_of(SAMPLES_PER_LIMIT_READ) {
-                refresh_limit();
+        loop {
+            for _ in 0..SAMPLES_PER_LIMIT_READ {
+                thread::sleep(gauge.sample());
             }
+            refresh_limit();
         }
     };
     thread::Builder::new()

@@ -61,7 +61,7 @@ impl SocketBudget {
     fn permit(self: &Arc<Self>, max: usize) -> Option<SocketPermit> {
         let counted = self
             .open
-            .fetch_update(Relaxed, Relaxed, |open| (open < max).then_some(open + 1));
+            .try_update(Relaxed, Relaxed, |open| (open < max).then_some(open + 1));
         counted.ok().map(|_| SocketPermit(Arc::clone(self)))
     }
 

@@ -185,7 +185,7 @@ impl Group {
         records: &[RecordView<'_>],
     ) {
         let entries = records.iter().filter_map(RecordView::entry);
-        let entries: SmallVec<[EntryView<'_>; 1]> = entries.collect();
+        let entries: SmallVec<EntryView<'_>, 1> = entries.collect();
         if entries.len() != records.len() {
             return;
         }

@@ -29,7 +29,7 @@ const URGENT_REFRESH_DIVISOR: u64 = 20;
 pub(crate) struct Renewals {
     /// The waiting renewals of each session, oldest first. Each is stored with a log time just after its arrival. It is
     /// confirmed once the session has been refreshed at or after that time.
-    waiting: BTreeMap<SessionId, SmallVec<[(LogTime, Requester); WAITING_RENEWALS_MAX]>>,
+    waiting: BTreeMap<SessionId, SmallVec<(LogTime, Requester), WAITING_RENEWALS_MAX>>,
     /// The log time at which this leader last prepared a refresh entry.
     last_refresh: Option<LogTime>,
 }

@@ -38,7 +38,7 @@ pub(crate) struct PeerStamps {
     /// The number that identifies this replica's history. It is 0 if no forced recovery is recorded.
     history: u32,
     /// The nodes that have reported the same stamp and the same history.
-    matching: SmallVec<[NodeId; 4]>,
+    matching: SmallVec<NodeId, 4>,
     /// The nodes that have reported a different stamp or a different history, each with its stamp.
     mismatches: Vec<(NodeId, Stamp)>,
     /// Whether the replica is set aside (quarantined) because group 0 does not know its group. It then exchanges no

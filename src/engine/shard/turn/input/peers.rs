@@ -323,7 +323,7 @@ fn on_peer_stream<S: Environment>(
 
 /// Parses and verifies the records of an append. Returns `None` if a record is damaged. `count` is the announced number
 /// of records, and only sizes the allocation.
-fn checked_records(bytes: &[u8], count: u64) -> Option<SmallVec<[RecordView<'_>; 1]>> {
+fn checked_records(bytes: &[u8], count: u64) -> Option<SmallVec<RecordView<'_>, 1>> {
     let count_max = bytes.len() / record::RECORD_HEADER_BYTES;
     let count = usize::try_from(count).map_or(count_max, |count| count.min(count_max));
     let mut records = SmallVec::with_capacity(count);

@@ -6,7 +6,7 @@
 
 use crate::runtime::host::root::HostRoot;
 use nix::ifaddrs::{InterfaceAddress, getifaddrs};
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::IpAddr;
 
 const INTERFACES: &str = "/sys/class/net";
 
@@ -112,9 +112,7 @@ pub fn interfaces_of(listen: IpAddr) -> Vec<String> {
 
 fn ip_address(interface: &InterfaceAddress) -> Option<IpAddr> {
     let address = interface.address.as_ref()?;
-    let version_4 = address
-        .as_sockaddr_in()
-        .map(|it| Ipv4Addr::from(it.ip()).into());
+    let version_4 = address.as_sockaddr_in().map(|it| it.ip().into());
     version_4.or_else(|| Some(address.as_sockaddr_in6()?.ip().into()))
 }
 
@@ -153,6 +151,6 @@ mod tests {
 
     #[test]
     fn the_loopback_address_is_on_the_loopback_interface() {
-        assert_eq!(interfaces_of(Ipv4Addr::LOCALHOST.into()), ["lo"]);
+        assert_eq!(interfaces_of(std::net::Ipv4Addr::LOCALHOST.into()), ["lo"]);
     }
 }

@@ -20,6 +20,7 @@ import sys
 import tempfile
 import time
 from concurrent.futures import ProcessPoolExecutor
+from multiprocessing import get_context
 from pathlib import Path
 
 from cluster import Node, keep, parser_of, run_to_end
@@ -129,7 +130,7 @@ def main():
         write_logs(nodes)
         used = [used_bytes(node) for node in nodes]
         rounds = range(0, max(map(len, used)) // 3 + 1, options.step)
-        with ProcessPoolExecutor(options.lanes) as pool:
+        with ProcessPoolExecutor(options.lanes, get_context("fork")) as pool:
             lanes = [pool.submit(lane, nodes, used, rounds[at::options.lanes]) for at in range(options.lanes)]
             outcomes = [each for done in lanes for each in done.result()]
     row = {"bytes": list(map(len, used)), "kept": outcomes.count("kept"), "decided": outcomes.count("decided")}

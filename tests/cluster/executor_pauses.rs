@@ -18,7 +18,15 @@ fn a_node_serves_and_stops_with_a_pause_at_each_system_call_of_its_executors() {
     let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let library = format!("{}/pauses.so", folder.path().display());
     let mut compile = Command::new("cc");
-    compile.args(["-shared", "-fPIC", "-o", &library, SOURCE, "-ldl"]);
+    compile.args([
+        "-std=gnu23",
+        "-shared",
+        "-fPIC",
+        "-o",
+        &library,
+        SOURCE,
+        "-ldl",
+    ]);
     assert!(compile.status().unwrap().success());
 
     let mut cluster = Cluster::of(env!("CARGO_BIN_EXE_margay"), 1);

@@ -18,7 +18,13 @@ const TWELFTH_PPM: i32 = 83_333;
 fn slewing_library(cluster: &Cluster, ppm: i32) -> String {
     let library = cluster.directory().join(format!("slew{ppm}.so"));
     let mut compile = Command::new("cc");
-    compile.args(["-O1", "-shared", "-fPIC", &format!("-DSLEW_PPM={ppm}")]);
+    compile.args([
+        "-std=gnu23",
+        "-O1",
+        "-shared",
+        "-fPIC",
+        &format!("-DSLEW_PPM={ppm}"),
+    ]);
     compile.args(["-o", text(&library), SOURCE, "-ldl"]);
     assert!(compile.status().expect("cc is installed").success());
     text(&library).to_owned()

@@ -187,8 +187,7 @@ def patroni_member(etcd: Store, name: str) -> Iterator[Server]:
         if user:
             shutil.chown(home, "postgres")
         member = etcd.start(name, api, [
-            *user, "env", "-C", home, f"HOME={home}", f"PYTHONPATH={max(TOOLS.glob('py/lib/python3*/site-packages'))}",
-            os.environ.get("PYTHON", "/usr/bin/python3"), "-m", "patroni", settings])
+            *user, "env", "-C", home, f"HOME={home}", TOOLS / "py/bin/python", "-m", "patroni", settings])
         try:
             yield member
         finally:

@@ -13,16 +13,15 @@ const ITEMS_FOR_A_KILL: usize = 100;
 /// command that is applied twice, would show as a repeated value in the events of that counter.
 #[test]
 fn python_and_node_share_a_lock_a_queue_and_events_while_leaders_are_killed() {
-    let (Some(python), Some(options)) = (tools::python_with_websockets(), tools::node_options())
-    else {
+    let (Some(python), Some(mut node)) = (tools::python_with_websockets(), tools::node()) else {
         return;
     };
     let mut cluster = cluster(3, &["lock", "queue", "map"]);
     let gateway = Gateway::start(&cluster, &[]);
     let total = KILLS * ITEMS_FOR_A_KILL;
-    let (mut python, mut node) = (Command::new(python.join("python")), Command::new("node"));
+    let mut python = Command::new(python.join("python"));
     python.arg("compete.py");
-    node.env("NODE_OPTIONS", options).arg("compete.mjs");
+    node.arg("compete.mjs");
     let mut programs = [python, node].map(|mut command| {
         command.arg(format!("ws://{}", gateway.address));
         let mut program = Program::start(command.arg(total.to_string()).current_dir(HERE));

@@ -35,15 +35,10 @@ pub(crate) fn python_with_websockets() -> Option<PathBuf> {
     python_with("websockets==17.4")
 }
 
-/// The value of `NODE_OPTIONS` with which Node has `WebSocket`.
-pub(crate) fn node_options() -> Option<&'static str> {
-    let with = |options| {
-        let mut node = Command::new("node");
-        node.env("NODE_OPTIONS", options).args(["-e", "WebSocket"]);
-        works(&mut node).map(|()| options)
-    };
-    let before_22 = "--experimental-websocket --no-warnings";
-    needed("node", with("").or_else(|_| with(before_22)))
+/// Returns a command that runs Node.js, if it is installed and has `WebSocket`.
+pub(crate) fn node() -> Option<Command> {
+    let found = works(Command::new("node").args(["-e", "WebSocket"]));
+    needed("node", found.map(|()| Command::new("node")))
 }
 
 pub(crate) fn curl() -> Option<Command> {

@@ -49,10 +49,10 @@ fn its_listings_are_parts_of_its_files() {
 fn its_commands_print_what_it_shows() {
     let found = (
         tools::python_with_websockets(),
-        tools::node_options(),
+        tools::node(),
         tools::curl(),
     );
-    let (Some(python), Some(options), Some(_)) = found else {
+    let (Some(python), Some(_), Some(_)) = found else {
         return;
     };
     crate::turns::take_turn();
@@ -71,7 +71,7 @@ fn its_commands_print_what_it_shows() {
             .current_dir(FOLDER)
             .args(["-c", &line])
             .env("PATH", &path);
-        shell.env("NODE_OPTIONS", options).env("no_proxy", "*");
+        shell.env("no_proxy", "*");
         shell.env("MARGAY_TIMEOUT", "60s");
         Program::start(shell.env("MARGAY_ENDPOINTS", format!("127.0.0.1:{}", port(0))))
     };

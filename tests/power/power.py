@@ -52,7 +52,7 @@ class Rack(Hosts):
 
     def form(self, file_system: str) -> None:
         program = self.folder / "disk"
-        run("cc", "-O2", "-Wall", "-Wextra", "-o", program, Path(__file__).with_name("disk.c"))
+        run("cc", "-std=gnu23", "-O2", "-Wall", "-Wextra", "-o", program, Path(__file__).with_name("disk.c"))
         for name, shards in ("n1", 1), ("n2", 1), ("n3", 2):
             disk, port = Disk(program, self.folder / name, file_system), claim_port()
             node = NodeOnDisk(name, disk.mount_point / "data", self.margay, shards, None, port, port)

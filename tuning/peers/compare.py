@@ -34,7 +34,7 @@ BUILT = HERE.parents[1] / "target" / "peers"
 # The files of each program's module. They cannot share one, because they need different versions of the same libraries.
 MODULES = {
     "etcd": {name: (JUDGE / name).read_text() for name in ("go.mod", "go.sum")},
-    "dragonboat": {"go.mod": f"module peer\n\ngo 1.24\n\nrequire github.com/lni/dragonboat/v4 {DRAGONBOAT}\n"},
+    "dragonboat": {"go.mod": f"module peer\n\ngo 1.27\n\nrequire github.com/lni/dragonboat/v4 {DRAGONBOAT}\n"},
 }
 DRAGONBOAT_GROUPS = 1, 48
 PROPOSERS, IN_FLIGHT = 2048, 16

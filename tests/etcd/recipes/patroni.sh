@@ -1,11 +1,11 @@
 #!/bin/bash
 # Two Patroni with PostgreSQL: elect, replicate, switch over, and fail over when the leader's lease ends.
-# As root it runs them as the user postgres; PYTHON must then be an interpreter that this user may run.
+# As root it runs them as the user postgres; that user must be able to run the Python in $TOOLS.
 . "$(dirname "$0")/lib.sh"
 bin=$(printf '%s\n' /usr/lib/postgresql/*/bin | tail -1)
 as=(); [ "$(id -u)" != 0 ] || { as=(setpriv --reuid postgres --regid postgres --clear-groups); chown postgres "$WORK"; }
-PYTHONPATH=$(echo "$TOOLS"/py/lib/python3*/site-packages); export PYTHONPATH HOME=$WORK; cd "$WORK"
-python=${PYTHON:-/usr/bin/python3}
+export HOME=$WORK; cd "$WORK"
+python=$TOOLS/py/bin/python
 for n in 0 1; do
     cat >"$WORK/p$n.yml" <<END
 scope: judge$$

@@ -2,7 +2,9 @@
 
 import asyncio
 import base64
+import contextlib
 import json
+import os
 import random
 import re
 import shutil
@@ -19,6 +21,20 @@ NODES_MAX = 7
 # These warnings describe the disk of the host that runs the walk, and not the cluster.
 HOST_WARNINGS = {137, 138}
 FORMED = re.compile(r"cluster \S+ \((\S+)\) is formed")
+# The nice value of the script's threads. Nodes and other child processes keep the normal value of 0.
+SCRIPT_NICE = -20
+
+
+def raise_thread_priority() -> None:
+    """Lets the calling thread run before other processes of a busy host, if the user is allowed to do that.
+
+    The relays are the network of the distant nodes. A relay that waits for a processor adds seconds to each round trip,
+    so no connection completes its hello in time. Every busy thread of the script must call this function, because a
+    thread that waits for a processor may hold Python's global interpreter lock, which the relays need.
+    """
+    with contextlib.suppress(PermissionError):
+        os.sched_setscheduler(0, os.SCHED_OTHER | os.SCHED_RESET_ON_FORK, os.sched_param(0))
+        os.setpriority(os.PRIO_PROCESS, 0, SCRIPT_NICE)
 
 
 class Subnet:
@@ -29,13 +45,17 @@ class Subnet:
         self.relays = [f"127.{number}.2.{it}" for it in range(1, NODES_MAX + 1)]
         self.names = [f"far{number}-{it}" for it in range(1, NODES_MAX + 1)]
         self.round_trip_seconds = 0.0
+        # The longest time by which a relay has delayed a connection of this walk beyond the intended round trip.
+        self.lag_seconds_max = 0.0
         self._walk_count = 0
         loop = asyncio.new_event_loop()
         loop.run_until_complete(asyncio.start_server(self._relay, self.relays, 7400))
+        loop.call_soon(raise_thread_priority)
         threading.Thread(target=loop.run_forever, daemon=True).start()
 
     def begin_walk(self) -> None:
         self.round_trip_seconds = 0
+        self.lag_seconds_max = 0
         self._walk_count += 1
 
     def host_lines(self) -> str:
@@ -43,13 +63,14 @@ class Subnet:
 
     async def _relay(self, near: asyncio.StreamReader, back: asyncio.StreamWriter) -> None:
         host = self.hosts[self.relays.index(back.get_extra_info("sockname")[0])]
-        walk_count = self._walk_count
+        walk_count, due = self._walk_count, time.monotonic() + self.round_trip_seconds
         # The handshake of TCP costs a round trip too.
         await asyncio.sleep(self.round_trip_seconds)
         # A late hello from the previous walk would tell a blank node that a cluster exists, and so stop the founding.
         if walk_count != self._walk_count:
             back.close()
             return
+        self.lag_seconds_max = max(self.lag_seconds_max, time.monotonic() - due)
         try:
             far, forth = await asyncio.open_connection(host, 7400)
         except OSError:

@@ -18,7 +18,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 sys.path.append(str(Path(__file__).resolve().parents[1]))
-from founders import Node, Site, Subnet
+from founders import Node, Site, Subnet, raise_thread_priority
 from harness import Wrong, demand, eventually, isolate, output
 
 # A blank node listens for this long before it founds.
@@ -167,7 +167,8 @@ def walk(margay: Path, subnet: Subnet, seed: int, scene_name: str | None) -> str
         except Wrong as wrong:
             logs = "".join(f"\n--- {it.name}\n{it.read_text()[-4000:]}" for it in sorted(Path(folder).glob("*.log")))
             again = f"{sys.argv[0]} --seed {seed} --count 1 --scene {scene.__name__}"
-            raise Wrong(f"{logs}\n{wrong}\nagain: {again}") from None
+            lag = f"the relays were up to {subnet.lag_seconds_max:.1f} s late"
+            raise Wrong(f"{logs}\n{wrong}\n{lag}\nagain: {again}") from None
         finally:
             for node in site.nodes:
                 node.process.end()
@@ -207,7 +208,7 @@ def main() -> None:
         finally:
             subnets.put(subnet)
 
-    with ThreadPoolExecutor(options.jobs) as pool:
+    with ThreadPoolExecutor(options.jobs, initializer=raise_thread_priority) as pool:
         scenes = collections.Counter(pool.map(run, range(options.seed, options.seed + options.count)))
     print(f"{options.count} walks from seed {options.seed} have made one safe cluster at most: {dict(scenes)}")
 

@@ -40,6 +40,15 @@ def owner_of(pid, function, is_kernel, owners):
     return "idle" if pid == 0 and re.search("halt|idle", function) else "other"
 
 
+def function_name(symbol: str) -> str:
+    """Returns the last part of a demangled symbol, without type arguments. A closure counts as its function."""
+    path, removed = symbol.replace("->", ""), 1
+    while removed:
+        path, removed = re.subn("<[^<>]*>", "", path)
+    parts = [part for part in path.split("::") if part and not part.startswith("{")]
+    return parts[-1].strip("_") if parts else symbol
+
+
 def shares_of(samples, owners):
     by_owner, by_function = Counter(), Counter()
     for line in samples.splitlines():
@@ -47,7 +56,7 @@ def shares_of(samples, owners):
         owner = owner_of(int(pid), function, address.startswith("ffff"), owners)
         by_owner[owner] += 1
         if owner.startswith("servers"):
-            by_function[function.rsplit("::", 1)[-1].strip("_")] += 1
+            by_function[function_name(function)] += 1
     total = sum(by_owner.values())
     return {"shares": {owner: by_owner[owner] / total for owner in OWNERS},
             "functions": {name: count / total for name, count in by_function.most_common(FUNCTIONS)}}

@@ -38,7 +38,7 @@ TUNING = Path(__file__).resolve().parents[1]
 sys.path[:0] = [str(TUNING), str(TUNING.parent / "tests"), str(TUNING.parent / "tests/etcd")]
 from client import EVERYTHING, Client, encoded  # noqa: E402
 from cluster import keep, parser_of  # noqa: E402
-from harness import Words, demand, eventually, format_node, new_address, output, verbs_of  # noqa: E402
+from harness import Words, Wrong, demand, eventually, format_node, new_address, output, verbs_of  # noqa: E402
 from stores import ETCD, JUDGE, Etcd, Margay, Server, Store, positive, prepare  # noqa: E402
 
 VALUE_BYTES = 4096
@@ -282,7 +282,13 @@ def main() -> None:
     options.binary = Path(options.binaries).resolve() / "margay"
     prepare(options.binary)
     with tempfile.TemporaryDirectory(prefix="margay-bulk-") as directory:
-        keep(options, experiment(options, Path(directory)))
+        try:
+            keep(options, experiment(options, Path(directory)))
+        except Wrong as wrong:
+            logs = Path(tempfile.mkdtemp(prefix="margay-bulk-logs-"))
+            for log in Path(directory).glob("*/*.log"):
+                log.copy(logs / f"{log.parent.name}-{log.name}")
+            raise Wrong(f"{wrong}\nthe logs of the servers are in {logs}") from None
 
 
 if __name__ == "__main__":

@@ -61,7 +61,7 @@ func differential() {
 		return link
 	}
 	etcd, subject := connect(*etcdAt), connect(*subjectAt)
-	d := &dice{Rand: rand.New(rand.NewPCG(*seed, 0)), revision: 1}
+	d := &dice{Rand: rand.New(rand.NewPCG(*seed, 0)), revision: 1, uncompactable: map[int64]bool{}}
 	users, next := newAccounts(d), func() (proto.Message, caller) { return d.request(), caller{} }
 	if *withAuth {
 		next = users.next
@@ -91,7 +91,8 @@ func differential() {
 			continue
 		}
 		users.learn(request, wanted, got)
-		d.revision = max(d.revision, wanted.answers[0].(interface{ GetHeader() *pb.ResponseHeader }).GetHeader().GetRevision())
+		header := wanted.answers[0].(interface{ GetHeader() *pb.ResponseHeader }).GetHeader()
+		d.recordRevision(request, header.GetRevision())
 		if compaction, is := request.(*pb.CompactionRequest); is {
 			d.compacted = compaction.Revision
 		}

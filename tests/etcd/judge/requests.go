@@ -17,6 +17,11 @@ type dice struct {
 	revision, compacted int64
 	// Whether the request that is being drawn has a deletion so far.
 	deletes bool
+	// Whether the request that is being drawn deletes a range without an end.
+	deletesOpenRange bool
+	// The revisions of the transactions that had such a deletion. etcd lets them put a key that they have deleted. A
+	// compaction at exactly such a revision loses the new value, and etcd crashes when it reads that key.
+	uncompactable map[int64]bool
 }
 
 func (d *dice) oneIn(n int) bool { return d.IntN(n) == 0 }
@@ -82,7 +87,28 @@ func (d *dice) put() *pb.PutRequest {
 
 func (d *dice) deletion() *pb.DeleteRangeRequest {
 	d.deletes = true
-	return &pb.DeleteRangeRequest{Key: d.key(), RangeEnd: rarely(d, 2, d.end()), PrevKv: d.oneIn(2)}
+	deletion := &pb.DeleteRangeRequest{Key: d.key(), RangeEnd: rarely(d, 2, d.end()), PrevKv: d.oneIn(2)}
+	d.deletesOpenRange = d.deletesOpenRange || string(deletion.RangeEnd) == "\x00"
+	return deletion
+}
+
+func (d *dice) compaction() *pb.CompactionRequest {
+	revision := max(1, d.near())
+	for d.uncompactable[revision] {
+		revision++
+	}
+	return &pb.CompactionRequest{Revision: revision, Physical: true}
+}
+
+// recordRevision records the revision with which etcd has answered the request that was drawn last.
+func (d *dice) recordRevision(request proto.Message, revision int64) {
+	if revision <= d.revision {
+		return
+	}
+	d.revision = revision
+	if _, isTxn := request.(*pb.TxnRequest); isTxn && d.deletesOpenRange {
+		d.uncompactable[revision] = true
+	}
 }
 
 func (d *dice) compare() *pb.Compare {
@@ -161,7 +187,7 @@ func (d *dice) watch() *pb.WatchCreateRequest {
 }
 
 func (d *dice) request() proto.Message {
-	d.deletes = false
+	d.deletes, d.deletesOpenRange = false, false
 	switch roll := d.IntN(100); {
 	case roll < 25:
 		read := d.read()
@@ -174,7 +200,7 @@ func (d *dice) request() proto.Message {
 	case roll < 83:
 		return d.txn(0)
 	case roll < 85:
-		return &pb.CompactionRequest{Revision: max(1, d.near()), Physical: true}
+		return d.compaction()
 	case roll < 90:
 		// None expires during a run: the two stores would not agree on the moment.
 		return &pb.LeaseGrantRequest{ID: d.lease(), TTL: pick[int64](d, 36_000, 72_000, 9_000_000_000, 9_000_000_001)}

@@ -23,6 +23,7 @@ HOST_WARNINGS = {137, 138}
 FORMED = re.compile(r"cluster \S+ \((\S+)\) is formed")
 # The nice value of the script's threads. Nodes and other child processes keep the normal value of 0.
 SCRIPT_NICE = -20
+LAG_SAMPLE_SECONDS = 0.1
 
 
 def raise_thread_priority() -> None:
@@ -45,12 +46,13 @@ class Subnet:
         self.relays = [f"127.{number}.2.{it}" for it in range(1, NODES_MAX + 1)]
         self.names = [f"far{number}-{it}" for it in range(1, NODES_MAX + 1)]
         self.round_trip_seconds = 0.0
-        # The longest time by which a relay has delayed a connection of this walk beyond the intended round trip.
+        # The longest time during this walk by which the event loop of the relays has run a timer late.
         self.lag_seconds_max = 0.0
         self._walk_count = 0
         loop = asyncio.new_event_loop()
         loop.run_until_complete(asyncio.start_server(self._relay, self.relays, 7400))
         loop.call_soon(raise_thread_priority)
+        loop.call_soon(self._sample_lag, loop, loop.time())
         threading.Thread(target=loop.run_forever, daemon=True).start()
 
     def begin_walk(self) -> None:
@@ -61,16 +63,20 @@ class Subnet:
     def host_lines(self) -> str:
         return "".join(f"{relay} {name}\n" for relay, name in zip(self.relays, self.names))
 
+    def _sample_lag(self, loop: asyncio.AbstractEventLoop, due: float) -> None:
+        """Records how late this call is, and schedules the next call. Relayed bytes wait in the same event loop."""
+        self.lag_seconds_max = max(self.lag_seconds_max, loop.time() - due)
+        loop.call_later(LAG_SAMPLE_SECONDS, self._sample_lag, loop, loop.time() + LAG_SAMPLE_SECONDS)
+
     async def _relay(self, near: asyncio.StreamReader, back: asyncio.StreamWriter) -> None:
         host = self.hosts[self.relays.index(back.get_extra_info("sockname")[0])]
-        walk_count, due = self._walk_count, time.monotonic() + self.round_trip_seconds
+        walk_count = self._walk_count
         # The handshake of TCP costs a round trip too.
         await asyncio.sleep(self.round_trip_seconds)
         # A late hello from the previous walk would tell a blank node that a cluster exists, and so stop the founding.
         if walk_count != self._walk_count:
             back.close()
             return
-        self.lag_seconds_max = max(self.lag_seconds_max, time.monotonic() - due)
         try:
             far, forth = await asyncio.open_connection(host, 7400)
         except OSError:

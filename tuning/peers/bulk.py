@@ -17,7 +17,8 @@ values through etcd's API, and have no other load. Each job runs in interleaved 
 Margay's nodes use direct I/O. For a fair comparison, the files of both stores are dropped from the page cache before
 each job. The disk alone reads and writes one file of the data's size, with direct I/O and one request at a time.
 
-The stores need about 16 times `--mib` of disk, and 8 times of memory.
+The stores need about 16 times `--mib` of disk, and 8 times of memory. After a failure, the script keeps its directory
+with the logs and the backups, and prints its path.
 """
 
 import argparse
@@ -38,7 +39,7 @@ TUNING = Path(__file__).resolve().parents[1]
 sys.path[:0] = [str(TUNING), str(TUNING.parent / "tests"), str(TUNING.parent / "tests/etcd")]
 from client import EVERYTHING, Client, encoded  # noqa: E402
 from cluster import keep, parser_of  # noqa: E402
-from harness import Words, Wrong, demand, eventually, format_node, new_address, output, verbs_of  # noqa: E402
+from harness import Words, demand, eventually, format_node, new_address, output, verbs_of  # noqa: E402
 from stores import ETCD, JUDGE, Etcd, Margay, Server, Store, positive, prepare  # noqa: E402
 
 VALUE_BYTES = 4096
@@ -281,14 +282,13 @@ def main() -> None:
     options = parser.parse_args()
     options.binary = Path(options.binaries).resolve() / "margay"
     prepare(options.binary)
-    with tempfile.TemporaryDirectory(prefix="margay-bulk-") as directory:
-        try:
-            keep(options, experiment(options, Path(directory)))
-        except Wrong as wrong:
-            logs = Path(tempfile.mkdtemp(prefix="margay-bulk-logs-"))
-            for log in Path(directory).glob("*/*.log"):
-                log.copy(logs / f"{log.parent.name}-{log.name}")
-            raise Wrong(f"{wrong}\nthe logs of the servers are in {logs}") from None
+    root = Path(tempfile.mkdtemp(prefix="margay-bulk-"))
+    try:
+        keep(options, experiment(options, root))
+    except BaseException:
+        print(f"the logs of the servers stay in {root}", file=sys.stderr)
+        raise
+    shutil.rmtree(root)
 
 
 if __name__ == "__main__":

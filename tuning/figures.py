@@ -326,8 +326,8 @@ ROWS = {rows.__name__: rows
                      idle, endurance, followers, overload, crowd, disk, growth, state, events, healing, bulk, kept,
                      shares, benches)}
 # The marks on the pages, beside those of the hosts and the targets.
-MARKS = ("headline everyday native same_api jobs curve keys speed loads peers resources failures state bulk kept "
-         "scenes shares benches").split()
+MARKS = ("headline everyday native bulk_ratios same_api jobs curve keys speed loads peers resources failures state "
+         "bulk kept scenes shares benches").split()
 
 
 def machine(host):
@@ -357,13 +357,24 @@ def words_of_native(it):
             f"`map` of {it[0]['keys']:,} keys.")
 
 
+def words_of_bulk(it: BulkTimes) -> str:
+    restart, refill, backup, restore = (it["margay"][job] / it["etcd"][job]
+                                        for job in ("restart", "refill", "backup", "restore"))
+    return (f"With a store of {it['mib']:,} MiB, [a restart](tuning/figures.md#restart-refill-backup-and-restore) "
+            f"takes {restart:.1f} times as long as with etcd, a refill {refill:.1f} times, a backup {backup:.1f} times "
+            f"and a restore {restore:.1f} times.")
+
+
 def readme(record):
     """Its paragraphs, by their marks. The last one says where and at which commits they were measured."""
     parts = {"native": ("keys", words_of_native), "headline": ("headline", words_of_headline),
-             "everyday": ("jobs", words_of_jobs)}
+             "everyday": ("jobs", words_of_jobs), "bulk_ratios": ("bulk", words_of_bulk)}
     results = {mark: (record[part], words) for mark, (part, words) in parts.items() if part in record}
     texts = {mark: words(result["numbers"]) for mark, (result, words) in results.items()}
-    sources = dict.fromkeys(f"at `{it['commit']}` on {it['host'].split(', ')[0]}" for it, _ in results.values())
+    commits_by_host: dict[str, list[str]] = {}
+    for result, _ in results.values():
+        commits_by_host.setdefault(result["host"].split(", ")[0], []).append(f"`{result['commit']}`")
+    sources = [f"at {' and '.join(dict.fromkeys(commits))} on {host}" for host, commits in commits_by_host.items()]
     for mark in list(texts)[-1:]:
         texts[mark] += f" Measured {' and '.join(sources)}."
     return {mark: fill(text, 120) for mark, text in texts.items()}

@@ -41,6 +41,9 @@ RESULTS: dict[str, object] = {
                "resident_mib": 3072, "restart_s": 4.0, "flat_out": {"share": 0.95, "p99_times": 1.5},
                "neighbour_p99_ms": {"during": {"full": 90, "empty": 1, "windows": 2},
                                     "after": {"full": 5, "empty": 4, "windows": 9}}}],
+    "peers/bulk": {"mib": 2048, "etcd_version": "3.7.0", "disk": {"read": 1, "write": 2},
+                   "margay": {"restart": 2, "refill": 6, "backup": 9, "restore": 20},
+                   "etcd": {"restart": 4, "refill": 5, "backup": 3, "restore": 10}},
     "healing": {"mib": 512, "seconds": 33, "faults": ["cut", "kill"]},
 }
 
@@ -126,6 +129,12 @@ class Measure(unittest.TestCase):
         for text in "| **7.0 (6.0 to 9.0)** | 8 |", "| 7.0 (6.0 to 9.0) | 5 |", "2.00 ms | 0.80 (0.70 to 0.95) | 0.9 |":
             self.assertIn(text, self.read("tuning/targets.md"))
         self.assertIn("Not measured yet.", self.read("tuning/figures.md"))
+
+    def test_the_readme_follows_the_times_of_the_bulk_jobs(self) -> None:
+        self.measure("bulk")
+        for text in ("With a store of 2,048 MiB", f"at `{self.commit}` on 16 cores",
+                     "0.5 times as long as with etcd, a refill 1.2 times, a backup 3.0 times and a restore 2.0 times."):
+            self.assertIn(text, " ".join(self.read("README.md").split()))
 
     def test_a_quick_run_only_prints(self) -> None:
         self.assertIn(f"| 0.9 s | `followers` at `{self.commit}-tried` |", self.measure("--quick", "followers"))

@@ -1,5 +1,5 @@
-//! A group changes its members step by step, whatever happens in between. The tests play the part of group 0, with
-//! wishes that are newer than all of its own.
+//! Tests that a group completes a membership change step by step, despite faults between the steps. The tests act as
+//! group 0: they send membership requests (`Wishes`) with versions that are newer than those of the real group 0.
 
 use crate::client::{Client, GROUP, Told, formed_by, keyspace, leader_of};
 use crate::deletions::delete;

@@ -19,8 +19,8 @@ type dice struct {
 	deletes bool
 	// Whether the request that is being drawn deletes a range without an end.
 	deletesOpenRange bool
-	// The revisions of the transactions that had such a deletion. etcd lets them put a key that they have deleted. A
-	// compaction at exactly such a revision loses the new value, and etcd crashes when it reads that key.
+	// The revisions of the transactions that deleted a range without an end. etcd lets such a transaction put a key of
+	// that range. A compaction at exactly its revision loses the new value, and etcd crashes when it reads that key.
 	uncompactable map[int64]bool
 }
 

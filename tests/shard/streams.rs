@@ -375,6 +375,42 @@ fn a_machine_that_stopped_alone_gets_the_state_of_the_others() {
     acknowledge(&mut stage.world, away, Code::StateReplaced);
 }
 
+/// A member whose machine has stopped receives the state. If it is also far behind, it receives old entries at the same
+/// time. Both transfers wait for the allowance here, and each step of the world asserts that neither is queued twice.
+#[test]
+fn a_member_waits_for_old_entries_and_for_the_state_at_once() {
+    let mut stage = Stage::new();
+    let (away, leader) = (stage.away, stage.leader());
+    stage.world.cuts.clear();
+    stage.hoard(55);
+    stage.write(MANY);
+    stage.until_whole();
+    stage.world.node(leader).disk.set_background_cap(50_000);
+    break_at(away);
+    stage.write(1);
+    stage.world.until("it stops", |world| {
+        let mut replicas = world.shard(away).replicas();
+        let replica = replicas.find(|it| it.group == GROUP)?;
+        replica.host.stopped().map(|_| ())
+    });
+    break_at(usize::MAX);
+    // The stream begins now, and keeps the leader from discarding the following entries.
+    stage.world.steps(50);
+    stage.world.isolate(away);
+    stage.write(4);
+    stage.world.cuts.clear();
+
+    stage.world.steps(150);
+    let world = &mut stage.world;
+    assert!(floor(world, leader) <= last(world, away));
+    assert!(last(world, away) < last(world, leader));
+    assert_eq!(refills(world, away), 0);
+
+    world.node(leader).disk.set_background_cap(u64::MAX);
+    stage.until_whole();
+    assert_eq!(refills(&mut stage.world, away), 1);
+}
+
 /// Recovery ranks checkpoints by the number of refills before them.
 #[test]
 fn a_refilled_member_starts_from_its_own_later_checkpoints() {
@@ -439,7 +475,7 @@ fn a_new_replica_gets_the_state_from_a_leader_that_forgot_the_birth() {
     stage.world.cuts.clear();
     stage.until_whole();
     for place in 0..3 {
-        stage.write(25);
+        stage.write(4);
         stage.world.steps(50);
         stage.world.crash(place);
         stage.world.start(place);

@@ -11,7 +11,7 @@
 
 use crate::limits::{LOADS_FOR_FOLLOWERS_MAX, LOADS_MAX};
 use crate::shard::parts::{PeerId, Requester};
-use crate::shard::replica::catch_up::CatchUpId;
+use crate::shard::replica::catch_up::{TransferId, TransferQueue};
 use crate::shard::replica::checkpoint::{DecodeFailure, DecodedState, EncodedPiece, StreamNumber};
 use crate::shard::stored::recovery::{RecoveredReplica, ReplicaError};
 use crate::storage::manifest::ManifestFiles;
@@ -205,8 +205,8 @@ pub(crate) struct LoadSlots {
     in_flight: usize,
     /// The groups that wait for a slot, to read entries for their machines.
     waiting: VecDeque<GroupId>,
-    /// The followers that wait for a slot, to be sent entries (a *catch-up*) or a checkpoint from disk.
-    waiting_catch_ups: VecDeque<CatchUpId>,
+    /// The transfers that wait for a slot, to send entries (a *catch-up*) or a checkpoint from disk to a follower.
+    waiting_transfers: TransferQueue,
 }
 
 impl LoadSlots {
@@ -243,9 +243,9 @@ impl LoadSlots {
         self.waiting.retain(|waiting| *waiting != group);
     }
 
-    /// Queues a follower that waits for a slot.
-    pub(crate) fn queue_catch_up(&mut self, catch_up: CatchUpId) {
-        self.waiting_catch_ups.push_back(catch_up);
+    /// Queues a transfer to a follower, which waits for a slot.
+    pub(crate) fn queue_transfer(&mut self, transfer: TransferId) {
+        self.waiting_transfers.push(transfer);
     }
 
     /// Frees the slot of a finished read, and dequeues the waiting groups that should try again. It dequeues one group
@@ -260,10 +260,15 @@ impl LoadSlots {
         self.waiting.drain(..woken).collect()
     }
 
-    /// Dequeues the next waiting follower, if a slot is free for followers.
-    pub(crate) fn next_catch_up(&mut self) -> Option<CatchUpId> {
+    /// Dequeues the next waiting transfer, if a slot is free for followers.
+    pub(crate) fn next_transfer(&mut self) -> Option<TransferId> {
         let has_slot = self.in_flight < LOADS_FOR_FOLLOWERS_MAX;
-        has_slot.then(|| self.waiting_catch_ups.pop_front())?
+        has_slot.then(|| self.waiting_transfers.pop())?
+    }
+
+    /// Asserts that no transfer waits twice.
+    pub(crate) fn check_invariants(&self) {
+        self.waiting_transfers.check_invariants();
     }
 }
 

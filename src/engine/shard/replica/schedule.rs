@@ -150,6 +150,8 @@ pub(crate) fn check_invariants<S: Environment>(groups: &Groups, context: &ShardC
         group.check(context);
     }
     context.cleaner.check_invariants();
+    context.catch_up_pacer.check_invariants();
+    context.loads.check_invariants();
 }
 
 impl<S: Environment> ShardContext<S> {

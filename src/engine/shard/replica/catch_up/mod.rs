@@ -12,8 +12,8 @@
 //!
 //! As the follower acknowledges pieces, the core requests later entries. Those requests are merged into the catch-up.
 //!
-//! The module `follower` chooses the next piece, `pacer` decides when it may be sent, and `lag_watch` notices a
-//! follower that the disk budget keeps from catching up.
+//! The module `follower` chooses the next piece, `pacer` decides when it may be sent, `transfer_queue` orders
+//! the waiting catch-ups, and `lag_watch` notices a follower that the disk budget keeps from catching up.
 //!
 //! Invariants:
 //!
@@ -24,6 +24,7 @@
 mod follower;
 mod lag_watch;
 mod pacer;
+mod transfer_queue;
 
 use crate::limits::{
     CATCH_UP_END_ENTRIES, CATCH_UP_PIECE_BYTES, CATCH_UP_SAMPLE_NS, CATCH_UP_START_ENTRIES,
@@ -38,7 +39,8 @@ use margay_types::{Index, ReplicaNumber};
 use pacer::{LogGrowth, SendPermit};
 
 pub(crate) use lag_watch::LagWatch;
-pub(crate) use pacer::{CatchUpId, CatchUpPacer};
+pub(crate) use pacer::CatchUpPacer;
+pub(crate) use transfer_queue::{TransferId, TransferKind, TransferQueue};
 
 /// The catch-ups of one leader, at most one for each follower.
 #[derive(Debug, Default)]
@@ -216,7 +218,7 @@ impl Leader<'_> {
         context: &mut ShardContext<S>,
         to: ReplicaNumber,
     ) -> bool {
-        let (id, now_ns) = (self.catch_up_id(to), context.now_ns);
+        let (id, now_ns) = (self.transfer_id(to, TransferKind::Entries), context.now_ns);
         let bypass_permit = self.update_growth(now_ns, to);
         let class = io_class_for(&self.replica, to);
         let catch_up = self.catch_up_of(to).expect("it has more to send");
@@ -237,7 +239,7 @@ impl Leader<'_> {
         }
         catch_up.is_waiting = true;
         self.state.lag_watch.on_waiting(to, now_ns);
-        context.queue_catch_up(id, class, delay);
+        context.queue_transfer(id, class, delay);
         false
     }
 
@@ -315,7 +317,7 @@ impl Leader<'_> {
         to: ReplicaNumber,
         append: AppendEntries,
     ) {
-        let (group, id) = (self.id(), self.catch_up_id(to));
+        let (group, id) = (self.id(), self.transfer_id(to, TransferKind::Entries));
         let replica = self.replica.number();
         self.state.lag_watch.on_waiting(to, context.now_ns);
         let catch_up = self
@@ -323,7 +325,7 @@ impl Leader<'_> {
             .expect("a piece is read for a catch-up");
         catch_up.is_waiting = true;
         if !context.loads.try_begin_for_follower() {
-            context.loads.queue_catch_up(id);
+            context.loads.queue_transfer(id);
             return;
         }
         let first = append.previous.index.next();
@@ -342,25 +344,31 @@ impl Leader<'_> {
         }));
     }
 
-    pub(crate) fn catch_up_id(&self, to: ReplicaNumber) -> CatchUpId {
-        CatchUpId {
+    /// Returns the identifier under which this leader's transfer of `kind` to the member `to` is queued.
+    pub(crate) fn transfer_id(&self, to: ReplicaNumber, kind: TransferKind) -> TransferId {
+        TransferId {
             group: self.id(),
             to,
             term: self.replica.term(),
+            kind,
         }
     }
 
     /// Resumes the catch-up or the checkpoint transfer to a follower, after it has waited for the pacer or for a read
-    /// slot.
-    fn resume_sending<S: Environment>(&mut self, context: &mut ShardContext<S>, id: CatchUpId) {
+    /// slot. The follower's other transfer is left alone: it has its own entry in a queue, or a read in progress.
+    fn resume_sending<S: Environment>(&mut self, context: &mut ShardContext<S>, id: TransferId) {
         if self.replica.term() != id.term {
             return;
         }
-        if let Some(catch_up) = self.catch_up_of(id.to) {
-            catch_up.is_waiting = false;
-            self.continue_catch_up(context, id.to);
+        match id.kind {
+            TransferKind::Entries => {
+                if let Some(catch_up) = self.catch_up_of(id.to) {
+                    catch_up.is_waiting = false;
+                    self.continue_catch_up(context, id.to);
+                }
+            }
+            TransferKind::Checkpoint => self.resume_stream(context, id.to),
         }
-        self.resume_stream(context, id.to);
     }
 
     /// Called when the node of these followers is reachable again. Resets the measured growth of the log, so that
@@ -404,39 +412,39 @@ impl Leader<'_> {
     }
 }
 
-fn resume_catch_up<S: Environment>(
+fn resume_transfer<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
-    catch_up: CatchUpId,
+    transfer: TransferId,
 ) {
-    let group = groups.get_mut(&catch_up.group);
+    let group = groups.get_mut(&transfer.group);
     if let Some(mut leader) = group.and_then(|group| group.as_leader()) {
-        leader.resume_sending(context, catch_up);
+        leader.resume_sending(context, transfer);
     }
 }
 
-/// Called when a disk read has ended. Resumes catch-ups that wait for a read slot, as long as slots are free.
+/// Called when a disk read has ended. Resumes transfers that wait for a read slot, as long as slots are free.
 pub(crate) fn assign_read_slots<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
 ) {
-    while let Some(catch_up) = context.loads.next_catch_up() {
-        resume_catch_up(groups, context, catch_up);
+    while let Some(transfer) = context.loads.next_transfer() {
+        resume_transfer(groups, context, transfer);
     }
 }
 
-/// Called when the pacer's timer fires. Resumes as many waiting catch-ups as the allowance permits, and sets the timer
+/// Called when the pacer's timer fires. Resumes as many waiting transfers as the allowance permits, and sets the timer
 /// again for the others.
 pub(crate) fn on_catch_ups_due<S: Environment>(groups: &mut Groups, context: &mut ShardContext<S>) {
     let background = context.log.disk().background();
     loop {
         match context.catch_up_pacer.take_due(&background) {
-            Ok(catch_up) => resume_catch_up(groups, context, catch_up),
+            Ok(transfer) => resume_transfer(groups, context, transfer),
             Err(Some(delay)) => break context.wake_after(delay, ColdResult::CatchUpsDue),
             Err(None) => return,
         }
     }
-    for catch_up in context.catch_up_pacer.take_for_review(context.now_ns) {
-        resume_catch_up(groups, context, catch_up);
+    for transfer in context.catch_up_pacer.take_for_review(context.now_ns) {
+        resume_transfer(groups, context, transfer);
     }
 }

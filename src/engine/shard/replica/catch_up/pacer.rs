@@ -11,19 +11,12 @@
 
 use crate::limits::CATCH_UP_STALL_NS;
 use crate::shard::parts::Environment;
+use crate::shard::replica::catch_up::{TransferId, TransferQueue};
 use crate::shard::replica::{ColdResult, ShardContext};
 use crate::storage::{BackgroundIo, IoClass};
-use margay_types::{GroupId, Index, ReplicaNumber, Term};
-use std::collections::{BTreeMap, VecDeque};
+use margay_types::Index;
+use std::collections::BTreeMap;
 use std::time::Duration;
-
-/// Identifies a waiting catch-up. If the group's term is no longer `term`, the catch-up has ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct CatchUpId {
-    pub(super) group: GroupId,
-    pub(super) to: ReplicaNumber,
-    pub(super) term: Term,
-}
 
 /// The reason why a piece may be sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -98,7 +91,7 @@ impl LogGrowth {
 #[derive(Debug, Default)]
 pub(crate) struct CatchUpPacer {
     /// The waiting transfers of each class, in the order of their arrival.
-    waiting: BTreeMap<IoClass, VecDeque<CatchUpId>>,
+    waiting: BTreeMap<IoClass, TransferQueue>,
     is_timer_set: bool,
     /// The time from which `take_for_review` returns the waiting transfers again.
     review_ns: u64,
@@ -112,12 +105,12 @@ impl CatchUpPacer {
     pub(super) fn take_due(
         &mut self,
         background: &BackgroundIo,
-    ) -> Result<CatchUpId, Option<Duration>> {
+    ) -> Result<TransferId, Option<Duration>> {
         self.waiting.retain(|_, queue| !queue.is_empty());
         let mut shortest: Option<Duration> = None;
         for (class, queue) in &mut self.waiting {
             match background.delay(*class) {
-                None => return Ok(queue.pop_front().expect("empty queues were removed")),
+                None => return Ok(queue.pop().expect("empty queues were removed")),
                 Some(delay) => shortest = Some(shortest.map_or(delay, |it| it.min(delay))),
             }
         }
@@ -127,26 +120,34 @@ impl CatchUpPacer {
 
     /// Takes all waiting transfers, once in `CATCH_UP_STALL_NS`. The caller resumes each, so that a transfer that has
     /// become urgent does not wait for its place in the queue. The others queue again in the same order.
-    pub(super) fn take_for_review(&mut self, now_ns: u64) -> Vec<CatchUpId> {
+    pub(super) fn take_for_review(&mut self, now_ns: u64) -> Vec<TransferId> {
         if now_ns < self.review_ns {
             return Vec::new();
         }
         self.review_ns = now_ns + CATCH_UP_STALL_NS;
         let waiting = std::mem::take(&mut self.waiting);
-        waiting.into_values().flatten().collect()
+        let queues = waiting.into_values();
+        queues.flat_map(TransferQueue::into_transfers).collect()
+    }
+
+    /// Asserts that no transfer waits twice in one class.
+    pub(crate) fn check_invariants(&self) {
+        self.waiting
+            .values()
+            .for_each(TransferQueue::check_invariants);
     }
 
     /// Queues a transfer. Returns whether the caller must set the timer.
-    fn enqueue(&mut self, class: IoClass, catch_up: CatchUpId) -> bool {
-        self.waiting.entry(class).or_default().push_back(catch_up);
+    fn enqueue(&mut self, class: IoClass, transfer: TransferId) -> bool {
+        self.waiting.entry(class).or_default().push(transfer);
         !std::mem::replace(&mut self.is_timer_set, true)
     }
 }
 
 impl<S: Environment> ShardContext<S> {
     /// Queues a catch-up or a checkpoint transfer for which the allowance has asked for `delay`.
-    pub(crate) fn queue_catch_up(&mut self, catch_up: CatchUpId, class: IoClass, delay: Duration) {
-        if self.catch_up_pacer.enqueue(class, catch_up) {
+    pub(crate) fn queue_transfer(&mut self, transfer: TransferId, class: IoClass, delay: Duration) {
+        if self.catch_up_pacer.enqueue(class, transfer) {
             self.wake_after(delay, ColdResult::CatchUpsDue);
         }
     }
@@ -155,14 +156,17 @@ impl<S: Environment> ShardContext<S> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::shard::replica::catch_up::TransferKind;
+    use margay_types::{GroupId, ReplicaNumber, Term};
 
     #[test]
     fn waiting_catch_ups_share_one_timer_and_resume_by_class_and_arrival() {
         let mut pacer = CatchUpPacer::default();
-        let id = |group| CatchUpId {
+        let id = |group| TransferId {
             group: GroupId::new(group),
             to: ReplicaNumber::new(2),
             term: Term::new(1),
+            kind: TransferKind::Entries,
         };
         let arrivals = [
             (IoClass::Operator, 1),

@@ -9,7 +9,7 @@
 
 use crate::limits::STATE_CONFIRMATION_TIMEOUT_NS;
 use crate::shard::parts::Environment;
-use crate::shard::replica::catch_up::io_class_for;
+use crate::shard::replica::catch_up::{TransferKind, io_class_for};
 use crate::shard::replica::checkpoint::outgoing_stream::OutgoingStream;
 use crate::shard::replica::checkpoint::release::Lag;
 use crate::shard::replica::cold::LoadPurpose;
@@ -274,7 +274,7 @@ impl Leader<'_> {
         context: &mut ShardContext<S>,
         to: ReplicaNumber,
     ) {
-        let id = self.catch_up_id(to);
+        let id = self.transfer_id(to, TransferKind::Checkpoint);
         // Send nothing if the member is unreachable, or its connection is congested. The member will repeat its
         // request.
         let is_reachable = self.routing().route_for_append(context, to).is_some();
@@ -301,10 +301,10 @@ impl Leader<'_> {
         let background = context.log.disk().background();
         let charged = match background.try_begin(class, is_urgent) {
             Ok(charged) => charged,
-            Err(delay) => return context.queue_catch_up(id, class, delay),
+            Err(delay) => return context.queue_transfer(id, class, delay),
         };
         if !context.loads.try_begin_for_follower() {
-            context.loads.queue_catch_up(id);
+            context.loads.queue_transfer(id);
             return;
         }
         let chunk_bytes = usize::try_from(stream.chunk_bytes()).expect("a chunk fits into memory");

@@ -137,6 +137,13 @@ fn a_node_that_leaves_gets_no_twin() {
     demand_kept(&[], 20_000, [3_466_192_073]);
 }
 
+/// A disk still hangs when the faults end, for longer than the timeout of a session. A session that the final check
+/// opened during that time would expire before its command.
+#[test]
+fn the_final_check_waits_for_a_disk_that_still_hangs() {
+    demand_kept(&[], 20_000, [447_881_037]);
+}
+
 /// Holds harm no client, and each backup whose holds were all called unbroken had its moment.
 #[test]
 fn backups_are_of_one_moment_under_all_faults() {

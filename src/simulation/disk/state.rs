@@ -58,6 +58,8 @@ pub(crate) struct DiskState {
     pub(crate) node_clock_offset_ns: u64,
     /// The time until which the device is busy with earlier transfers. Only used if its bandwidth is limited.
     busy_until: Duration,
+    /// The time until which `Fault::Slow` delays an operation that has already begun.
+    pub(crate) slow_until: Duration,
     /// The limits on IOPS and bandwidth that the node is configured with.
     pub(crate) budget: Option<Arc<DiskBudget>>,
     /// The memory usage that is reported to the node, regardless of what it really uses.
@@ -91,6 +93,7 @@ impl DiskState {
             has_log_written: false,
             node_clock_offset_ns: 0,
             busy_until: Duration::ZERO,
+            slow_until: Duration::ZERO,
             budget: None,
             memory: None,
             random: Random::new(options.seed),
@@ -182,6 +185,9 @@ impl DiskState {
             Some(Fault::Slow(extra)) => extra,
             _ => Duration::ZERO,
         };
+        if !extra_latency.is_zero() {
+            self.slow_until = self.slow_until.max(self.now + extra_latency);
+        }
         let drawn = if span == 0 {
             0
         } else {

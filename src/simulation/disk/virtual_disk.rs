@@ -206,6 +206,13 @@ impl VirtualDisk {
         woken.into_iter().for_each(Waker::wake);
     }
 
+    /// Returns whether [`Fault::Slow`] still delays an operation at the virtual time `now`. A new fault plan does not
+    /// end such a delay.
+    #[must_use]
+    pub fn is_slowed_at(&self, now: Duration) -> bool {
+        now < self.state.borrow().slow_until
+    }
+
     /// Returns the virtual time at which the next operation or pause ends, or `None` if none is in progress.
     #[must_use]
     pub fn next_event(&self) -> Option<Duration> {

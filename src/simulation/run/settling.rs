@@ -22,6 +22,7 @@ use margay_client::ReadAt;
 use margay_raft::{Configuration, Standing};
 use margay_types::{GroupId, Index, ReplicaNumber, Rules};
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 const MS: u64 = 1_000_000;
 /// How long the cluster may take to complete all work after the faults were repaired.
@@ -137,6 +138,11 @@ impl World {
                 self.operator.unfinished_jobs()
             ));
         }
+        // `heal` cannot end a disk operation that already hangs. If a session were opened during the hang, its first
+        // entry could take longer to commit than its timeout, and the session would rightly expire.
+        let now = Duration::from_nanos(self.now_ns);
+        let slowed = (0..self.nodes.len()).filter(|slot| self.nodes[*slot].disk.is_slowed_at(now));
+        pending.extend(slowed.map(|slot| format!("the disk of node {slot} still hangs")));
         // Only a one-way network cut degrades two nodes. One of them misses messages, and may never learn of an upgrade
         // of the rules. It may also lead groups, so the rules are not checked during such a cut.
         let checks_rules = self.degraded.len() < 2;

@@ -34,6 +34,7 @@ def disks(rig: Rig) -> None:
 
     for keyspace, write, remove in ("map", put, delete), ("etcd", put_at_door, delete_at_door):
         keys = itertools.count()
+        rig.last_refusal = ""
 
         def fill(_: int) -> None:
             while write(next(keys)):
@@ -42,7 +43,8 @@ def disks(rig: Rig) -> None:
         with ThreadPoolExecutor(WRITERS) as pool:
             list(pool.map(fill, range(WRITERS)))
             count = next(keys)
-            demand("node " in rig.last_refusal and "the log uses" in rig.last_refusal, rig.last_refusal)
+            refusal = rig.last_refusal
+            demand("node " in refusal and "the log uses" in refusal, f"the last refusal is {refusal!r}")
             demand(count * len(VALUE) > DISK_BYTES / 3, f"only {count} values were taken")
             # As much as sessions write in days, while nobody deletes anything.
             list(pool.map(delete, itertools.repeat("y" * 1000, 100_000 if keyspace == "map" else 0)))

@@ -40,8 +40,9 @@ def demand_named(rig: Rig, *words: object) -> None:
 
 
 def fill_and_free(rig: Rig, machine: str, write: Write, delete: Callable[[int], object], refused: list[str]) -> None:
+    rig.last_refusal = ""
     count = fill(rig, write)
-    demand(is_named(rig.last_refusal), f"a door or gateway says {rig.last_refusal}")
+    demand(is_named(rig.last_refusal), f"the last refusal of a door or gateway is {rig.last_refusal!r}")
     demand_named(rig, *refused)
     delete(count)
     seconds = within(60, f"{machine} takes writes again", lambda: all(write(key) for key in range(50)))

@@ -93,7 +93,10 @@ class Rig:
 
     def _post(self, name: str, path: str, body: Json) -> tuple[int, Json]:
         response, text = exchange(self.address(name), path, json.dumps(body), 60)
-        if response.status != 200:
+        # A client resends a refused write until its deadline. If a resend is unanswered at that moment, the outcome is
+        # unknown. Such an answer is not a refusal, so it names no nodes.
+        is_unknown = response.status == 504 or b"etcdserver: request timed out" in text
+        if response.status != 200 and not is_unknown:
             self.last_refusal = response.getheader("margay-full") or text.decode()
         return response.status, json.loads(text)
 

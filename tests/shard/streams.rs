@@ -475,7 +475,7 @@ fn a_new_replica_gets_the_state_from_a_leader_that_forgot_the_birth() {
     stage.world.cuts.clear();
     stage.until_whole();
     for place in 0..3 {
-        stage.write(4);
+        stage.write(25);
         stage.world.steps(50);
         stage.world.crash(place);
         stage.world.start(place);

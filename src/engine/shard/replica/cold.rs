@@ -168,7 +168,7 @@ pub(crate) enum ColdResult<D: Disk> {
     },
     /// The work on kept entries (see `CleaningResult`) can continue.
     Cleaning(CleaningResult),
-    /// A rate-limiting pause has ended, so more entries may be sent to followers that are far behind.
+    /// A rate-limiting pause has ended, so more entries or checkpoint chunks may be sent to followers.
     CatchUpsDue,
     /// The log's next write is due. This result only wakes the shard, which tries to write at the end of each turn.
     WriteDue,

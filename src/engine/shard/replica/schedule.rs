@@ -15,7 +15,7 @@ use margay_types::GroupId;
 /// *slots*.
 ///
 /// Frees the finished read's slot. Then offers the free slots first to groups that need entries to apply, and next to
-/// leaders that need entries for their followers.
+/// leaders that need entries or checkpoint chunks for their followers.
 pub(crate) fn on_disk_read_done<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,

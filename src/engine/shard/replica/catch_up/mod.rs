@@ -12,8 +12,9 @@
 //!
 //! As the follower acknowledges pieces, the core requests later entries. Those requests are merged into the catch-up.
 //!
-//! The module `follower` chooses the next piece, `pacer` decides when it may be sent, `transfer_queue` orders
-//! the waiting catch-ups, and `lag_watch` notices a follower that the disk budget keeps from catching up.
+//! The module `follower` chooses the next piece, `pacer` decides when it may be sent, and `lag_watch` notices a
+//! follower that the disk budget keeps from catching up. `transfer_queue` orders the catch-ups and the checkpoint
+//! transfers that wait.
 //!
 //! Invariants:
 //!
@@ -355,7 +356,7 @@ impl Leader<'_> {
     }
 
     /// Resumes the catch-up or the checkpoint transfer to a follower, after it has waited for the pacer or for a read
-    /// slot. The follower's other transfer is left alone: it has its own entry in a queue, or a read in progress.
+    /// slot. The follower's other transfer is left alone: if it waits, its own queue entry or disk read resumes it.
     fn resume_sending<S: Environment>(&mut self, context: &mut ShardContext<S>, id: TransferId) {
         if self.replica.term() != id.term {
             return;

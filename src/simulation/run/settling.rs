@@ -138,11 +138,7 @@ impl World {
                 self.operator.unfinished_jobs()
             ));
         }
-        // `heal` cannot end a disk operation that already hangs. If a session were opened during the hang, its first
-        // entry could take longer to commit than its timeout, and the session would rightly expire.
-        let now = Duration::from_nanos(self.now_ns);
-        let slowed = (0..self.nodes.len()).filter(|slot| self.nodes[*slot].disk.is_slowed_at(now));
-        pending.extend(slowed.map(|slot| format!("the disk of node {slot} still hangs")));
+        pending.extend(self.hanging_disks());
         // Only a one-way network cut degrades two nodes. One of them misses messages, and may never learn of an upgrade
         // of the rules. It may also lead groups, so the rules are not checked during such a cut.
         let checks_rules = self.degraded.len() < 2;
@@ -206,6 +202,15 @@ impl World {
             pending.extend(full.map(|slot| format!("a log of node {slot} is short of room")));
         }
         pending
+    }
+
+    /// Describes each disk on which an operation still hangs, which `heal` cannot end. If a session were opened during
+    /// the hang, its first entry could take longer to commit than its timeout, and the session would rightly expire.
+    fn hanging_disks(&self) -> impl Iterator<Item = String> {
+        let now = Duration::from_nanos(self.now_ns);
+        (0..self.nodes.len())
+            .filter(move |slot| self.nodes[*slot].disk.is_slowed_at(now))
+            .map(|slot| format!("the disk of node {slot} still hangs"))
     }
 
     /// Describes the problem if a session is still suspended, or reads at the wrong node for its `read_at` setting. A

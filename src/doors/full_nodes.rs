@@ -2,6 +2,10 @@
 //! The result is a *report*, a line of text.
 //!
 //! Many callers get that refusal at about the same time, so the nodes are asked once and the report is cached.
+//!
+//! A node whose disk is nearly full can alternate between refusing and accepting commands, because each checkpoint
+//! frees a little space. So the nodes may all have space at the moment when they are asked. The previous report is then
+//! kept if it is recent, because it still explains the refusal.
 
 use margay_client::Client;
 use margay_client::clock::now_ns;
@@ -16,6 +20,12 @@ use tokio::task::spawn_blocking;
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long a report is reused before the nodes are asked again.
 const REPORT_TTL_NS: u64 = 2_000_000_000;
+/// How long to wait before the nodes are asked again, if none of them has said that it is full.
+const EMPTY_ANSWER_TTL_NS: u64 = 200_000_000;
+/// How long a report that names nodes is kept, if later no node says that it is full.
+const FALLBACK_TTL_NS: u64 = 10_000_000_000;
+/// The report if no node is known to have been full recently.
+const NO_FULL_NODE: &str = "no node has said in time that it is full; see `margay health`";
 /// The minimum time between two log messages with a report.
 const LOG_INTERVAL_NS: u64 = 60_000_000_000;
 /// The maximum number of nodes that a report names. Further nodes are only counted. A report must be short, because it
@@ -37,6 +47,8 @@ struct CachedReport {
     map_addresses: Vec<String>,
     text: String,
     fresh_until_ns: u64,
+    /// Until this time, an answer without full nodes does not replace `text`.
+    fallback_until_ns: u64,
     /// No report is logged before this time.
     next_log_ns: u64,
 }
@@ -81,14 +93,48 @@ impl CachedReport {
         let more =
             (nodes.len() > NAMED_MAX).then(|| format!("{} more nodes", nodes.len() - NAMED_MAX));
         let text = named.chain(more).reduce(|all, it| format!("{all}. {it}"));
-        self.text = text.unwrap_or_else(|| {
-            "no node has said in time that it is full; see `margay health`".to_owned()
-        });
-        self.fresh_until_ns = now_ns() + REPORT_TTL_NS;
+        self.update(text, now_ns());
         if now_ns() >= self.next_log_ns {
             tracing::warn!(full = self.text, "writes are refused for lack of space");
             self.next_log_ns = now_ns() + LOG_INTERVAL_NS;
         }
         self.text.clone()
+    }
+
+    /// Caches what the nodes have answered. `text` is `None` if no node has said that it is full.
+    fn update(&mut self, text: Option<String>, now_ns: u64) {
+        if let Some(text) = text {
+            self.text = text;
+            self.fresh_until_ns = now_ns + REPORT_TTL_NS;
+            self.fallback_until_ns = now_ns + FALLBACK_TTL_NS;
+            return;
+        }
+        if now_ns >= self.fallback_until_ns {
+            NO_FULL_NODE.clone_into(&mut self.text);
+        }
+        self.fresh_until_ns = now_ns + EMPTY_ANSWER_TTL_NS;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_recent_report_is_kept_while_no_node_says_that_it_is_full() {
+        let mut cache = CachedReport::default();
+        cache.update(Some("node 1 is full".to_owned()), 0);
+        cache.update(None, FALLBACK_TTL_NS - 1);
+        assert_eq!(cache.text, "node 1 is full");
+        cache.update(None, FALLBACK_TTL_NS);
+        assert_eq!(cache.text, NO_FULL_NODE);
+    }
+
+    #[test]
+    fn the_nodes_are_asked_again_soon_if_none_was_full() {
+        let mut cache = CachedReport::default();
+        cache.update(None, 0);
+        assert_eq!(cache.text, NO_FULL_NODE);
+        assert_eq!(cache.fresh_until_ns, EMPTY_ANSWER_TTL_NS);
     }
 }

@@ -58,6 +58,9 @@ pub(super) async fn status(
             .then(|| format!("memberID:{} alarm:NOSPACE ", store.member_id)),
     );
     let members = store.members.as_ref();
+    if let Some(members) = members {
+        members.refresh_replica().await;
+    }
     let replica = members.and_then(|it| it.replica().status);
     Ok(StatusResponse {
         header: store.header(standing.revision),

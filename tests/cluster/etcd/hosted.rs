@@ -94,6 +94,23 @@ fn health_knows_of_a_gateway_that_keeps_dying_and_of_a_door_that_hangs() {
     cluster.succeeds(&["health", "--wait"]);
 }
 
+/// `etcdctl move-leader` fails unless some member names itself as the leader.
+#[test]
+fn the_door_of_a_new_leader_says_so_at_once() {
+    let (mut cluster, doors) = founders(3);
+    cluster.nodes.iter_mut().for_each(Node::start);
+    doors
+        .iter()
+        .for_each(|it| drop(it.says("/health", 200, HEALTHY)));
+    let all = members(&doors[0]);
+    for at in (0..3).cycle().take(9) {
+        let target = json!({"targetID": all[at]["ID"]});
+        call(&doors[at], "maintenance/transfer-leadership", &target);
+        let status = call(&doors[at], "maintenance/status", &json!({}));
+        assert_eq!(status["leader"], all[at]["ID"]);
+    }
+}
+
 #[test]
 fn the_members_are_the_nodes_and_each_is_as_healthy_as_its_replica() {
     let (mut cluster, doors) = founders(3);

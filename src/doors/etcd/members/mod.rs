@@ -8,18 +8,21 @@
 //! could destroy the quorum. So a door reports the health of that replica as its own, if its node is assigned one.
 
 mod door_list;
+mod poll_trigger;
 mod replica_monitor;
 
 use super::failure::{Code, Failure, NO_LEADER, Result, TIMED_OUT};
 use super::protocol::messages::Member;
 use door_list::DoorList;
+use margay_client::clock::now_ns;
 use margay_client::operator::{Deadline, OperatorError, ask_leader};
 use margay_types::{GroupId, Index, NodeId};
 use margay_wire::admin::{GroupTransfer, Intent, MemberType, Transferred};
+use poll_trigger::PollTrigger;
 use replica_monitor::{ReplicaMonitor, ReplicaView};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::thread;
+use std::thread::{self, Thread};
 use std::time::Duration;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -32,6 +35,7 @@ const LIST_PAUSE: Duration = Duration::from_secs(2);
 pub(super) struct Members {
     own: NodeId,
     state: Mutex<MembersState>,
+    replica_polls: PollTrigger,
 }
 
 struct MembersState {
@@ -64,9 +68,11 @@ impl Members {
                 unlisted_problem: Some("the replicas were not asked yet".to_owned()),
                 group_and_index: (group, None),
             }),
+            replica_polls: PollTrigger::default(),
         });
         let mut replica = ReplicaMonitor::default();
-        members.spawn_poller("replica", REPLICA_PAUSE, move |it| {
+        let poller = members.spawn_poller("replica", REPLICA_PAUSE, move |it| {
+            let began_ns = now_ns();
             let state = it.state();
             let (location, group_and_index) = (
                 state.list.location_of(own, state.group_and_index.0),
@@ -75,7 +81,9 @@ impl Members {
             drop(state);
             let view = replica.poll(location, group_and_index);
             it.state().replica = view;
+            it.replica_polls.on_polled(began_ns);
         })?;
+        members.replica_polls.set_poller(poller);
         let mut monitors: BTreeMap<NodeId, ReplicaMonitor> = BTreeMap::new();
         members.spawn_poller("unlisted", REPLICA_PAUSE, move |it| {
             let state = it.state();
@@ -104,20 +112,22 @@ impl Members {
         Ok(members)
     }
 
-    /// Starts a thread that runs `step` repeatedly, with `pause` in between, until `self` is dropped.
+    /// Starts a thread that runs `step` repeatedly, with `pause` in between, until `self` is dropped. Unparking the
+    /// returned thread ends its pause early.
     fn spawn_poller(
         self: &Arc<Self>,
         name: &str,
         pause: Duration,
         mut step: impl FnMut(&Self) + Send + 'static,
-    ) -> std::result::Result<(), String> {
+    ) -> std::result::Result<Thread, String> {
         let members = Arc::downgrade(self);
         let started = thread::Builder::new().name(name.to_owned()).spawn(move || {
             while members.upgrade().map(|it| step(&it)).is_some() {
-                thread::sleep(pause);
+                thread::park_timeout(pause);
             }
         });
-        started.map(drop).map_err(|error| error.to_string())
+        let handle = started.map_err(|error| error.to_string())?;
+        Ok(handle.thread().clone())
     }
 
     fn state(&self) -> MutexGuard<'_, MembersState> {
@@ -139,6 +149,12 @@ impl Members {
     pub(super) fn any_health_problem(&self) -> Option<String> {
         self.health_problem()
             .or_else(|| self.state().unlisted_problem.clone())
+    }
+
+    /// Polls this node's replica now, so that `leader` and `replica` are up to date afterwards. Gives up if the node
+    /// does not answer soon.
+    pub(super) async fn refresh_replica(&self) {
+        self.replica_polls.await_new_poll().await;
     }
 
     pub(super) fn replica(&self) -> ReplicaView {

@@ -22,6 +22,16 @@ fn founders(count: usize) -> (Cluster, Vec<Http>) {
     (cluster, doors)
 }
 
+/// Starts three nodes, and waits until the door of each reports that it is healthy.
+fn three_healthy_nodes() -> (Cluster, Vec<Http>) {
+    let (mut cluster, doors) = founders(3);
+    cluster.nodes.iter_mut().for_each(Node::start);
+    for door in &doors {
+        door.says("/health", 200, HEALTHY);
+    }
+    (cluster, doors)
+}
+
 fn post(door: &Http, path: &str, request: &Value) -> Result<Value, String> {
     let body = request.to_string();
     let head = format!("POST /v3/{path} HTTP/1.0\r\nContent-Length: {}", body.len());
@@ -97,11 +107,7 @@ fn health_knows_of_a_gateway_that_keeps_dying_and_of_a_door_that_hangs() {
 /// `etcdctl move-leader` fails unless some member names itself as the leader.
 #[test]
 fn the_door_of_a_new_leader_says_so_at_once() {
-    let (mut cluster, doors) = founders(3);
-    cluster.nodes.iter_mut().for_each(Node::start);
-    doors
-        .iter()
-        .for_each(|it| drop(it.says("/health", 200, HEALTHY)));
+    let (_cluster, doors) = three_healthy_nodes();
     let all = members(&doors[0]);
     for at in (0..3).cycle().take(9) {
         let target = json!({"targetID": all[at]["ID"]});
@@ -113,11 +119,7 @@ fn the_door_of_a_new_leader_says_so_at_once() {
 
 #[test]
 fn the_members_are_the_nodes_and_each_is_as_healthy_as_its_replica() {
-    let (mut cluster, doors) = founders(3);
-    cluster.nodes.iter_mut().for_each(Node::start);
-    doors
-        .iter()
-        .for_each(|it| drop(it.says("/health", 200, HEALTHY)));
+    let (mut cluster, doors) = three_healthy_nodes();
     let (all, status) = (members(&doors[0]), |at: usize| {
         call(&doors[at], "maintenance/status", &json!({}))
     });

@@ -28,12 +28,18 @@ const NOSPACE: i32 = 1;
 
 /// Answers `Status`. If the last poll of the store found no leader, the response reports that error and has
 /// placeholders for the sizes. Otherwise the store is queried for its *standing*, which includes its revision and size.
+///
+/// A door that runs in a node first polls that node's replica, so the answer is delayed if the node hangs.
 pub(super) async fn status(
     access @ StoreAccess { store, .. }: StoreAccess<'_>,
     _: Empty,
     _: &mut Reservation,
 ) -> Result<StatusResponse> {
     access.require_login().await?;
+    let members = store.members.as_ref();
+    if let Some(members) = members {
+        members.refresh_replica().await;
+    }
     let mut response = StatusResponse {
         header: store.header(0),
         version: VERSION.to_owned(),
@@ -42,7 +48,7 @@ pub(super) async fn status(
         // `etcdctl` divides by the size, so it must not be 0.
         db_size: 1,
         db_size_in_use: 1,
-        is_learner: store.members.as_ref().is_some_and(|it| it.is_learner()),
+        is_learner: members.is_some_and(|it| it.is_learner()),
         errors: Vec::from_iter(store.health_problem()),
         ..StatusResponse::default()
     };
@@ -57,10 +63,6 @@ pub(super) async fn status(
             .is_full
             .then(|| format!("memberID:{} alarm:NOSPACE ", store.member_id)),
     );
-    let members = store.members.as_ref();
-    if let Some(members) = members {
-        members.refresh_replica().await;
-    }
     let replica = members.and_then(|it| it.replica().status);
     Ok(StatusResponse {
         header: store.header(standing.revision),

@@ -28,6 +28,9 @@ use xxhash_rust::xxh3::xxh3_64;
 
 /// The pause between two polls of a replica's health.
 const REPLICA_PAUSE: Duration = Duration::from_millis(250);
+/// The part of a pause that cannot be ended early. Each poll involves all shards of the node, so frequent `Status`
+/// calls must not cause polls without a break.
+const PAUSE_MIN: Duration = Duration::from_millis(10);
 /// The pause between two refreshes of the member list.
 const LIST_PAUSE: Duration = Duration::from_secs(2);
 
@@ -113,7 +116,7 @@ impl Members {
     }
 
     /// Starts a thread that runs `step` repeatedly, with `pause` in between, until `self` is dropped. Unparking the
-    /// returned thread ends its pause early.
+    /// returned thread shortens its pause to no less than `PAUSE_MIN`.
     fn spawn_poller(
         self: &Arc<Self>,
         name: &str,
@@ -123,7 +126,8 @@ impl Members {
         let members = Arc::downgrade(self);
         let started = thread::Builder::new().name(name.to_owned()).spawn(move || {
             while members.upgrade().map(|it| step(&it)).is_some() {
-                thread::park_timeout(pause);
+                thread::sleep(PAUSE_MIN);
+                thread::park_timeout(pause.saturating_sub(PAUSE_MIN));
             }
         });
         let handle = started.map_err(|error| error.to_string())?;
@@ -151,8 +155,8 @@ impl Members {
             .or_else(|| self.state().unlisted_problem.clone())
     }
 
-    /// Polls this node's replica now, so that `leader` and `replica` are up to date afterwards. Gives up if the node
-    /// does not answer soon.
+    /// Waits for a new poll of this node's replica, and gives up if the node does not answer soon. Afterwards `leader`
+    /// is up to date, unless the replica is absent or unhealthy: `leader` then uses the cluster map, which is older.
     pub(super) async fn refresh_replica(&self) {
         self.replica_polls.await_new_poll().await;
     }

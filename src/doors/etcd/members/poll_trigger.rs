@@ -1,9 +1,9 @@
-//! Lets a call wait for a new poll of the replica on the door's node.
+//! Lets a call to a *door* (Margay's etcd proxy) wait for a new poll of the replica on the door's node.
 //!
 //! A thread polls the replica periodically, so its result can be a little out of date. That matters after a change of
 //! leader. `etcdctl move-leader` looks for the member that names itself as the leader, and fails if the old leader's
-//! door has already noticed the change while the new leader's door has not. So a call can wake the thread early. Calls
-//! that wait at the same time share one poll.
+//! door has already noticed the change while the new leader's door has not. So a call can wake the thread early. One
+//! poll serves all calls that arrived before that poll began.
 
 use margay_client::clock::now_ns;
 use std::sync::OnceLock;

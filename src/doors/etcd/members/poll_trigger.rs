@@ -44,3 +44,34 @@ impl PollTrigger {
         let _ = timeout(POLL_WAIT_MAX, polled).await;
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures_util::FutureExt;
+    use std::pin::pin;
+    use tokio::time::sleep;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_poll_that_began_before_the_call_does_not_end_its_wait() {
+        let trigger = PollTrigger::default();
+        let earlier_ns = now_ns() - 1;
+        let mut call = pin!(trigger.await_new_poll());
+        assert_eq!(call.as_mut().now_or_never(), None);
+        trigger.on_polled(earlier_ns);
+        assert_eq!(call.as_mut().now_or_never(), None);
+        trigger.on_polled(now_ns());
+        assert_eq!(call.now_or_never(), Some(()));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_call_stops_waiting_if_no_poll_completes() {
+        let trigger = PollTrigger::default();
+        let mut call = pin!(trigger.await_new_poll());
+        assert_eq!(call.as_mut().now_or_never(), None);
+        sleep(POLL_WAIT_MAX / 2).await;
+        assert_eq!(call.as_mut().now_or_never(), None);
+        sleep(POLL_WAIT_MAX).await;
+        assert_eq!(call.now_or_never(), Some(()));
+    }
+}

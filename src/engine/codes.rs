@@ -326,6 +326,8 @@ codes! {
     LittleHeadroom = 227, Done, "the next checkpoints may not fit on the disk";
     /// A group has a leader, but commits nothing, because no quorum stores its entries.
     CommitsNothing = 228, Done, "a group commits nothing";
+    /// `keyspace delete` has begun and has not ended. The groups that it has sealed serve no clients.
+    BeingDeleted = 234, NotReached, "a keyspace is being deleted";
     /// Replicas on this node are no longer members of their groups. Usually the node has deleted them.
     ReplicasLeft = 235, Done, "replicas have left their groups";
 

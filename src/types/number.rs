@@ -129,8 +129,10 @@ impl Rules {
     /// The first version in which the default number of replicas grows with the cluster, and the metadata group can
     /// name a group's preferred leader.
     pub const GROWTH: Self = Self::new(13);
+    /// The first version in which a group is sealed, so that it serves no more clients, before it is deleted.
+    pub const SEALING: Self = Self::new(14);
     /// The newest cluster version that this release supports.
-    pub const NEWEST: Self = Self::GROWTH;
+    pub const NEWEST: Self = Self::SEALING;
 }
 
 number! {

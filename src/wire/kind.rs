@@ -308,6 +308,8 @@ kinds! {
         /// (`admin::diagnosis::DiagnosisRequest`). Since protocol 11. Also carries `admin::ServicesRequest` and
         /// `admin::ServiceStateRequest`.
         Diagnosis = 0x044D, Operator;
+        /// Seals a group whose keyspace is about to be deleted (`admin::GroupSeal`). Since protocol 14.
+        GroupSeal = 0x044E, Operator;
         /// A dummy, with which the tests of this crate exercise the handling of added kinds.
         #[cfg(test)]
         Example = 0x04FF, Operator;

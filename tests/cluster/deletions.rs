@@ -1,7 +1,10 @@
 //! A keyspace is deleted while a node is away.
 
-use crate::harness::{Cluster, Verb};
+use crate::harness::{Cluster, Verb, eventually};
+use margay_client::operator::{Deadline, ask};
 use margay_types::GroupId;
+use margay_wire::admin::GroupSeal;
+use std::time::Duration;
 
 /// Look at the numbers of replicas: each group lives on another shard of each node, and all shards must follow.
 #[test]
@@ -50,4 +53,47 @@ fn a_keyspace_that_goes_during_the_command_is_reported_as_deleted() {
         let report: serde_json::Value = serde_json::from_str(&verb.printed()).expect("JSON");
         assert_eq!(report["deleted"], true, "{report}");
     }
+}
+
+/// The node that is away has the only replica of one group. For all that the command knows, it still serves clients.
+#[test]
+fn a_deletion_needs_the_quorum_of_each_group_and_can_be_repeated_after_an_interruption() {
+    let mut cluster = Cluster::with_ready_machines();
+    let printed = |cluster: &Cluster, words: &[&str]| {
+        let output = cluster.operator(words);
+        let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        (output.status.code(), text)
+    };
+
+    // The command was interrupted after it had sealed the group of `kv`.
+    cluster.succeeds(&["kv", "put", "kv", "key", "old"]);
+    let seal = GroupSeal {
+        group: GroupId::new(2),
+    };
+    eventually("the group is sealed", || {
+        let leader = cluster.nodes[cluster.leader(seal.group)].address();
+        let answer = ask(&leader, &seal, Deadline::after(Duration::from_secs(5)));
+        matches!(answer, Ok(true)).then_some(()).ok_or(answer)
+    });
+    let (code, text) = printed(&cluster, &["kv", "get", "kv", "key"]);
+    assert!(code == Some(5) && text.contains("deleted"), "{text}");
+    let (_, text) = printed(&cluster, &["health"]);
+    assert!(text.contains("M234"), "{text}");
+    cluster.succeeds(&["keyspace", "delete", "kv", "--yes"]);
+
+    let create = ["keyspace", "create", "single", "--machine", "map"];
+    cluster.succeeds(&[&create[..], &["--groups", "3", "--replicas", "1"]].concat());
+    cluster.succeeds(&["health", "--wait"]);
+    cluster.nodes[2].kill();
+    let delete = ["keyspace", "delete", "single", "--yes"];
+    let (code, text) = printed(&cluster, &delete);
+    assert!(
+        code == Some(5) && text.contains("--without-quorum"),
+        "{text}"
+    );
+    cluster.nodes[2].start();
+    cluster.succeeds(&["health", "--wait"]);
+    cluster.nodes[2].kill();
+    cluster.succeeds(&[&delete[..], &["--without-quorum"]].concat());
+    assert!(!cluster.succeeds(&["keyspace", "list"]).contains("single"));
 }

@@ -179,7 +179,7 @@ fn a_keyspace_that_is_deleted_meanwhile_is_passed_over() {
     let told = BufReader::new(replace.stderr.take().expect("it is piped"));
     let mut told = told.lines().map_while(Result::ok);
     let first = told.next();
-    cluster.succeeds(&["keyspace", "delete", "single", "--yes"]);
+    cluster.succeeds(&["keyspace", "delete", "single", "--yes", "--without-quorum"]);
     let rest: Vec<String> = told.collect();
     let ended = replace.wait().expect("it is our child");
     assert!(ended.success(), "{first:?} {rest:?}");

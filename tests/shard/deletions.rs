@@ -1,6 +1,6 @@
 //! A deleted keyspace is gone for good, and a number never stands for two groups at once.
 
-use crate::client::{Client, GROUP, Told, create, formed, group, keyspace, leader_of};
+use crate::client::{Client, GROUP, Told, create, formed, formed_by, group, keyspace, leader_of};
 use crate::replacing::{begin, finish};
 use crate::world::{World, log_options};
 use margay_engine::codes::Code;
@@ -10,9 +10,10 @@ use margay_simulation::disk_fault::{CrashLoss, CrashOutcome};
 use margay_types::{GroupId, Index, Rules, Stamp};
 use margay_wire::Splitter;
 use margay_wire::admin::{
-    HealthReason, Keyspace, KeyspaceCreate, KeyspaceCreated, KeyspaceDelete, KeyspaceDeleted,
-    KeyspaceListRequest, StatusRequest,
+    GroupSeal, HealthReason, Keyspace, KeyspaceCreate, KeyspaceCreated, KeyspaceDelete,
+    KeyspaceDeleted, KeyspaceListRequest, StatusRequest,
 };
+use margay_wire::client::QueryLevel;
 use margay_wire::frame::AnyKind;
 use margay_wire::peer::{StampWord, write_stamps};
 use margay_wire::refusal::Refusal;
@@ -77,6 +78,74 @@ fn a_deleted_keyspace_ends_its_sessions_and_leaves_its_name() {
     let next = GroupId::new(3);
     world.until("the next number leads", |world| leader_of(world, next));
     assert!(is_gone(&mut world, GROUP).is_some());
+}
+
+fn seal(world: &mut World, leader: usize) {
+    let mut operator = Client::operate(world, leader, 1_600);
+    world.until("the seal is committed", |world| {
+        let request = GroupSeal { group: GROUP };
+        operator.admin(world, &request).then_some(())
+    });
+}
+
+/// Group 0 never deletes the keyspace here, so all nodes are like those that miss a deletion.
+#[test]
+fn a_sealed_group_serves_nobody_even_after_a_restart() {
+    let mut world = formed(3, 1);
+    let leader = leader_of(&mut world, GROUP).unwrap();
+    let mut client = Client::connect(&mut world, leader, 1);
+    let session = client.open(&mut world);
+    seal(&mut world, leader);
+    let deleted = Told::Refused(Refusal::NotFound);
+    let request = client.count(&mut world, session, (1, 1), 0);
+    assert_eq!(client.wait(&mut world, request), deleted);
+    for place in 0..3 {
+        world.crash(place);
+        world.start(place);
+    }
+    world.until("a new leader", |world| leader_of(world, GROUP));
+    world.steps(50);
+    for place in 0..3 {
+        let mut client = Client::connect(&mut world, place, 2);
+        for level in [QueryLevel::Causal, QueryLevel::Linearizable] {
+            let request = client.query(&mut world, level);
+            assert_eq!(client.wait(&mut world, request), deleted);
+        }
+        let request = client.send_open(&mut world, 5_000);
+        assert_eq!(client.wait(&mut world, request), deleted);
+        let reasons = health(&mut world, place);
+        let is_named = |it: &HealthReason| it.code == Code::BeingDeleted.number();
+        assert!(reasons.iter().any(is_named), "{reasons:?}");
+    }
+    delete(&mut world);
+    world.until("the group is gone", |world| is_gone(world, GROUP));
+}
+
+/// The follower accepts the query before it has heard of the seal, and then catches up.
+#[test]
+fn a_follower_that_has_missed_the_seal_answers_no_linearizable_query() {
+    let mut world = formed(3, 1);
+    let leader = leader_of(&mut world, GROUP).unwrap();
+    let follower = (leader + 1) % 3;
+    world.isolate(follower);
+    seal(&mut world, leader);
+    world.cuts.clear();
+    world.step();
+    let mut client = Client::connect(&mut world, follower, 1);
+    let request = client.query(&mut world, QueryLevel::Linearizable);
+    let told = client.wait(&mut world, request);
+    assert!(matches!(told, Told::Refused(_)), "{told:?}");
+}
+
+/// The previous release could not read the entry, and a node must be able to go back to it.
+#[test]
+fn no_group_is_sealed_before_the_upgrade_is_finalized() {
+    let mut world = formed_by(Rules::GROWTH, 3, 1);
+    let leader = leader_of(&mut world, GROUP).unwrap();
+    let mut operator = Client::operate(&mut world, leader, 1);
+    let request = operator.send_admin(&mut world, &GroupSeal { group: GROUP });
+    let told = operator.wait(&mut world, request);
+    assert_eq!(told, Told::Refused(Refusal::BadRequest));
 }
 
 /// The first segment also has entries of group 0, and nobody writes after the deletion.

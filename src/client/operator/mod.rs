@@ -198,6 +198,8 @@ pub fn keyspace_create_spread(
 /// request identifies the keyspace by its name and by the index of the log entry that created it. [`KeyspaceList`]
 /// reports that index.
 ///
+/// Seal its groups first (see [`GroupSeal`](margay_wire::admin::GroupSeal)), as `margay keyspace delete` does.
+///
 /// If the servers are too old for this request, the answer is `RulesNeeded`, with the required cluster version.
 ///
 /// # Errors

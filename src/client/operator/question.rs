@@ -15,7 +15,7 @@ use margay_wire::admin::diagnosis::DiagnosisRequest;
 use margay_wire::admin::security::SecurityRequest;
 use margay_wire::admin::{
     AddressesSet, BackgroundRequest, Bootstrap, ChainRequest, ChangeListRequest, ChangeRequest,
-    Claim, GroupAcknowledge, GroupSkip, GroupTransfer, IoRequest, KeyspaceCreate,
+    Claim, GroupAcknowledge, GroupSeal, GroupSkip, GroupTransfer, IoRequest, KeyspaceCreate,
     KeyspaceCreateSpread, KeyspaceDelete, KeyspaceDetailsRequest, KeyspaceListRequest,
     KnownNodesRequest, LoadRequest, MapRequest, NodeChangeRequest, NodeInfoRequest, NodeReplace,
     ReplicaRecover, ReplicaReplace, Request, SettingsRequest, SlotMapRequest, StatusRequest,
@@ -131,6 +131,7 @@ questions! {
     Bootstrap: FIRST, Changes;
     ChangeRequest: MEMBERS, Changes, while not ready if |it| it.intent == Intent::Begin;
     GroupAcknowledge: MEMBERS, Changes;
+    GroupSeal: SEALING, Changes;
     GroupSkip: EVENTS, Changes if |it| it.intent == Intent::Begin;
     GroupTransfer: MEMBERS, Changes;
     GroupsCountOn: MEMBERS, Changes;

@@ -23,7 +23,7 @@ use margay_wire::admin::system::{Creation, Placed};
 use margay_wire::admin::{Keyspace, Slots};
 use serde::{Deserialize, Serialize};
 
-/// The state of group 0's machine as a checkpoint stores it, in the format of version 13, the newest.
+/// The state of group 0's machine as a checkpoint stores it, in the newest format, that of versions 13 and 14.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct FrozenSystem {
     first: FrozenSystem11,

@@ -24,6 +24,7 @@
 //! * Version 11 shares the capacity of the audit log fairly among operators, and records the times of backups: see
 //!   `backup_times`.
 //! * Version 13 stores the number of voters to which a group should grow, and its preferred leader: see `policies`.
+//! * Version 14 changes nothing here. The machine's version always equals the cluster's rules.
 //!
 //! Invariants, as long as group 0 loses no committed entries:
 //! * Group ids are assigned in ascending order and never reused.
@@ -153,7 +154,7 @@ pub const NAMES_BYTES_MAX: usize = 256 << 10;
 impl Machine for System {
     type Options = Founding;
     type Event = Never;
-    const VERSION: u32 = 13;
+    const VERSION: u32 = 14;
     const VERSION_OLDEST: u32 = 1;
 
     fn new(options: Founding) -> Self {

@@ -181,6 +181,7 @@ impl Code {
             Self::OtherGroup => &history::OTHER_GROUP,
             Self::UnknownReplica => &history::UNKNOWN_REPLICA,
             Self::OtherHistory => &history::OTHER_HISTORY,
+            Self::BeingDeleted => &history::BEING_DELETED,
             Self::GroupsDeleted => &history::GROUPS_DELETED,
             Self::EntriesSetAside => &history::ENTRIES_SET_ASIDE,
             Self::GroupForked => &history::GROUP_FORKED,

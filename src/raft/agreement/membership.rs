@@ -31,7 +31,7 @@ use crate::interface::plan::{LearnerIntent, Plan};
 use crate::replica::{ProposedEntry, Replica, current_configuration, write_not_leader};
 use crate::state::progress::Progress;
 use crate::state::quorum;
-use crate::state::role::RoleState;
+use crate::state::role::{Leader, RoleState};
 use alloc::vec::Vec;
 use core::fmt;
 use margay_types::mutant::{self, Mutant};
@@ -166,28 +166,12 @@ impl Replica {
         target: TargetMembers,
         effects: &mut Vec<Effect>,
     ) -> Result<ProposedEntry, ChangeError> {
-        let leader = self.leader();
-        let RoleState::Leader(leader_state) = &self.role else {
-            return Err(ChangeError::NotLeader { leader });
-        };
-        if leader_state.transfer.is_some() {
-            return Err(ChangeError::Transferring);
-        }
-        let configuration = self.configuration_index();
-        if expected != configuration {
-            return Err(ChangeError::Changed { configuration });
-        }
-        if configuration > self.commit_index || self.configuration().is_joint() {
-            return Err(ChangeError::InProgress);
-        }
-        if !self.has_committed_in_term() {
-            return Err(ChangeError::NoCommitInTerm);
-        }
+        let leader_state = self.require_can_change(expected)?;
         let next = self.configuration_towards(target)?;
         let is_behind = |voter: &&Member| {
             let progress = leader_state.progress(voter.number);
             let matched = progress.map(Progress::match_index);
-            !self.configuration().is_voter(voter.number) && matched < Some(configuration)
+            !self.configuration().is_voter(voter.number) && matched < Some(expected)
         };
         if let Some(behind) = next.voters.iter().find(is_behind) {
             let member = behind.number;
@@ -208,6 +192,46 @@ impl Replica {
             "the change at {index} begins, and {in_force} is in force"
         );
         Ok(proposed)
+    }
+
+    /// Appends a configuration that has the same members, and seals the group (see [`Plan::is_sealed`]). Once that
+    /// entry is committed, every future leader has it. The core itself treats a sealed group like any other.
+    ///
+    /// # Errors
+    /// Fails if the group is sealed already, or if no configuration can be appended now.
+    pub fn seal(&mut self, effects: &mut Vec<Effect>) -> Result<ProposedEntry, ChangeError> {
+        self.require_can_change(self.configuration_index())?;
+        let current = self.configuration();
+        if current.plan().is_sealed {
+            return Err(ChangeError::Unchanged);
+        }
+        let sealed = current.clone().with_plan(Plan {
+            is_sealed: true,
+            ..current.plan().clone()
+        });
+        Ok(self.append_configuration(sealed, effects))
+    }
+
+    /// Returns the leader's state if this replica may append a configuration that follows the one at index `expected`.
+    fn require_can_change(&self, expected: Index) -> Result<&Leader, ChangeError> {
+        let leader = self.leader();
+        let RoleState::Leader(leader_state) = &self.role else {
+            return Err(ChangeError::NotLeader { leader });
+        };
+        if leader_state.transfer.is_some() {
+            return Err(ChangeError::Transferring);
+        }
+        let configuration = self.configuration_index();
+        if expected != configuration {
+            return Err(ChangeError::Changed { configuration });
+        }
+        if configuration > self.commit_index || self.configuration().is_joint() {
+            return Err(ChangeError::InProgress);
+        }
+        if !self.has_committed_in_term() {
+            return Err(ChangeError::NoCommitInTerm);
+        }
+        Ok(leader_state)
     }
 
     /// Makes the next `flush` probe each learner that has not responded to this leader yet. A probe is an append that
@@ -265,6 +289,7 @@ impl Replica {
             greatest_number,
             intents: target.intents,
             wanted_at: target.revision,
+            is_sealed: current.plan().is_sealed,
         });
         next.check().map(|()| next).map_err(ChangeError::Invalid)
     }

@@ -18,6 +18,8 @@
 //! * The [`Plan`] holds what later membership changes need to know, such as the greatest replica number ever used and
 //!   each learner's *intent*. An intent says whether the learner is meant to become a voter or to stay a non-voter.
 //!
+//! Version 3 has the layout of version 2, and says that the group is *sealed* (see [`Plan::is_sealed`]).
+//!
 //! Invariants of a configuration that was decoded or checked:
 //! * Each list is sorted by replica number and has no duplicates. A number refers to the same node in all lists.
 //! * There is at least one voter. Each set of voters has at most [`VOTERS_MAX`] members, and the group has at most
@@ -40,7 +42,8 @@ pub const MEMBERS_MAX: usize = 72;
 const VERSION_1_MEMBERS_MAX: usize = 16;
 
 const VERSION_1: u8 = 1;
-const VERSION: u8 = 2;
+const VERSION_2: u8 = 2;
+const VERSION_SEALED: u8 = 3;
 const HEADER_BYTES: usize = 4;
 /// The encoded size of one member.
 const MEMBER_BYTES: usize = 4;
@@ -226,6 +229,12 @@ impl Configuration {
         bytes.first() == Some(&VERSION_1)
     }
 
+    /// Returns whether the payload of a configuration entry says that the group is sealed.
+    #[must_use]
+    pub fn is_sealed_payload(bytes: &[u8]) -> bool {
+        bytes.first() == Some(&VERSION_SEALED)
+    }
+
     /// Returns the final configuration that follows this joint configuration, by dropping the outgoing voters.
     #[must_use]
     pub fn without_outgoing(&self) -> Self {
@@ -294,7 +303,11 @@ impl Configuration {
         assert_eq!(self.check(), Ok(()), "only what can be decoded is encoded");
         let start = bytes.len();
         let is_version_1 = self.fits_version_1();
-        bytes.push(if is_version_1 { VERSION_1 } else { VERSION });
+        bytes.push(match (is_version_1, self.plan().is_sealed) {
+            (true, _) => VERSION_1,
+            (false, false) => VERSION_2,
+            (false, true) => VERSION_SEALED,
+        });
         for list in [&self.voters, &self.outgoing_voters, &self.learners] {
             bytes.push(u8::try_from(list.len()).expect("checked against MEMBERS_MAX"));
         }
@@ -326,7 +339,7 @@ impl Configuration {
         let (&[version, voters, outgoing, learners], rest) = bytes
             .split_first_chunk::<HEADER_BYTES>()
             .ok_or(ConfigurationError::Malformed)?;
-        if !(VERSION_1..=VERSION).contains(&version) {
+        if !(VERSION_1..=VERSION_SEALED).contains(&version) {
             return Err(ConfigurationError::Version(version));
         }
         let counts = [voters, outgoing, learners].map(usize::from);
@@ -339,7 +352,8 @@ impl Configuration {
         };
         let (plan, after) = match version {
             VERSION_1 => (Plan::default(), after),
-            _ => Plan::decode(after).ok_or(ConfigurationError::Malformed)?,
+            _ => Plan::decode(after, version == VERSION_SEALED)
+                .ok_or(ConfigurationError::Malformed)?,
         };
         if !after.is_empty() {
             return Err(ConfigurationError::Malformed);

@@ -8,6 +8,8 @@
 //! * The length of `intents` (`u8`).
 //! * For each intent, the replica number (`u16`) and the intent (`u8`).
 //! * `wanted_at`, as its history (variable length) and its index (`u64`).
+//!
+//! The version of the enclosing configuration encodes `is_sealed`.
 
 use alloc::vec::Vec;
 use margay_types::{History, Index, ReplicaNumber, Revision};
@@ -43,6 +45,8 @@ pub struct Plan {
     /// The revision of the latest membership request that this group has accepted. Such requests come from the Raft
     /// group that holds the cluster's metadata.
     pub wanted_at: Revision,
+    /// Whether the group is about to be deleted, and must serve no more clients. Later configurations inherit this.
+    pub is_sealed: bool,
 }
 
 /// The empty plan, which stands in when a configuration stores no plan.
@@ -50,6 +54,7 @@ pub(crate) static NO_PLAN: Plan = Plan {
     greatest_number: ReplicaNumber::new(0),
     intents: Vec::new(),
     wanted_at: Revision::new(History::FIRST, Index::ZERO),
+    is_sealed: false,
 };
 
 impl Plan {
@@ -66,7 +71,7 @@ impl Plan {
 
     /// Decodes a plan from the start of `bytes`, and returns it with the remaining bytes. Returns `None` if the bytes
     /// are truncated or malformed, for example if they contain an unknown intent.
-    pub(crate) fn decode(bytes: &[u8]) -> Option<(Self, &[u8])> {
+    pub(crate) fn decode(bytes: &[u8], is_sealed: bool) -> Option<(Self, &[u8])> {
         let (&[low, high, count], mut rest) = bytes.split_first_chunk()?;
         let number = |low, high| ReplicaNumber::new(u16::from_le_bytes([low, high]));
         let mut intents = Vec::new();
@@ -84,6 +89,7 @@ impl Plan {
             greatest_number: number(low, high),
             intents,
             wanted_at: Revision::new(history, Index::new(u64::from_le_bytes(*index))),
+            is_sealed,
         };
         Some((plan, rest))
     }

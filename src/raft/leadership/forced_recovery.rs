@@ -84,6 +84,7 @@ impl Replica {
     /// * Each new learner inherits the intent (to become a voter, or to stay passive) of the old learner on its node.
     ///   `Demoted` becomes `Passive`, because the new learner has never been a voter.
     /// * The greatest replica number used so far is kept, so that no number is reused.
+    /// * A sealed group stays sealed.
     ///
     /// Adds no plan if both configurations fit version 1 of the encoding, which has no plans.
     fn with_inherited_plan(&self, new_configuration: Configuration) -> Configuration {
@@ -107,6 +108,7 @@ impl Replica {
                 .iter()
                 .filter_map(intent_of)
                 .collect(),
+            is_sealed: before.plan().is_sealed,
             ..Plan::default()
         };
         new_configuration.with_plan(plan)

@@ -33,6 +33,9 @@ pub(crate) fn plan_temporary_keyspaces(
         let temporary = TemporaryKeyspace {
             create,
             created: None,
+            // In a run with a forced recovery, the group may lose its quorum for good.
+            seals: rules_plan.eventual() >= Rules::SEALING && !options.trials.has(Trial::Recovery),
+            unsealed: None,
             // The number of rounds of creation and deletion.
             left: random.between(1, 5),
         };

@@ -16,7 +16,7 @@ use margay_engine::limits::REPLICAS_DEFAULT;
 use margay_types::{GroupId, Index, NodeId};
 use margay_wire::WireError;
 use margay_wire::admin::{
-    Bootstrap, BootstrapAnswer, ChangeRefusal, ClusterSetting, Intent, KeyspaceCreate,
+    Bootstrap, BootstrapAnswer, ChangeRefusal, ClusterSetting, GroupSeal, Intent, KeyspaceCreate,
     KeyspaceCreated, KeyspaceDelete, KeyspaceDeleted, KeyspaceListRequest, KeyspaceRefusal, Raise,
     ReplaceRefusal, Replacement, ReplicaReplace, Request, SettingsRequest, StatusRequest, Upgrade,
     UpgradeRequest, read_answer, write_request,
@@ -61,6 +61,10 @@ pub struct TemporaryKeyspace {
     pub create: KeyspaceCreate,
     /// The index of the entry that created the keyspace, or `None` while the keyspace does not exist.
     pub created: Option<Index>,
+    /// Whether the operator seals the keyspace's first group before each deletion.
+    pub seals: bool,
+    /// The group whose leader must still be asked for the seal. The deletion does not wait for its commit.
+    pub unsealed: Option<GroupId>,
     /// The remaining number of rounds of creation and deletion, including the current round.
     pub left: u32,
 }
@@ -152,10 +156,13 @@ impl Job {
             }
             Self::Move(move_job) => move_job.write(out),
             Self::ChangeLimits(limit_job) => limit_job.write(out),
-            Self::TemporaryKeyspace(temporary) => match temporary.deletion() {
-                Some(delete) => write_request(out, 1, &delete),
-                None => write_request(out, 1, &temporary.create),
-            },
+            Self::TemporaryKeyspace(temporary) => {
+                match (temporary.unsealed, temporary.deletion()) {
+                    (Some(group), _) => write_request(out, 1, &GroupSeal { group }),
+                    (None, Some(delete)) => write_request(out, 1, &delete),
+                    (None, None) => write_request(out, 1, &temporary.create),
+                }
+            }
             Self::Set(setting, value) => {
                 let mut request = SettingsRequest::default();
                 request.put = Some((setting.name.to_owned(), *value));
@@ -271,18 +278,22 @@ impl TemporaryKeyspace {
     }
 
     fn evaluate(&self, output: &[u8]) -> Verdict {
-        let then = |created, left| {
-            let create = self.create.clone();
+        let then = |created, unsealed, left| {
             Verdict::Then(Job::TemporaryKeyspace(Self {
-                create,
                 created,
+                unsealed,
                 left,
+                ..self.clone()
             }))
         };
+        if self.unsealed.is_some() {
+            return then(self.created, None, self.left);
+        }
         if self.created.is_none() {
             return match answer_of::<KeyspaceCreate>(output) {
                 Some(KeyspaceCreated::Created(it) | KeyspaceCreated::Existed(it)) => {
-                    then(Some(it.created), self.left)
+                    let unsealed = it.groups.first().copied().filter(|_| self.seals);
+                    then(Some(it.created), unsealed, self.left)
                 }
                 Some(TOO_FEW_NODES_UP) => Verdict::Retry,
                 other => Verdict::Wrong(format!("a passing keyspace is answered {other:?}")),
@@ -290,7 +301,7 @@ impl TemporaryKeyspace {
         }
         match answer_of::<KeyspaceDelete>(output) {
             Some(KeyspaceDeleted::Deleted(_) | KeyspaceDeleted::Gone) if self.left > 1 => {
-                then(None, self.left - 1)
+                then(None, None, self.left - 1)
             }
             Some(KeyspaceDeleted::Deleted(_) | KeyspaceDeleted::Gone) => Verdict::Done,
             // Deleting needs newer rules, to which the cluster is upgraded later in the run.

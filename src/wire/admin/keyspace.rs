@@ -92,6 +92,17 @@ pub struct KeyspaceDelete {
     pub created: Index,
 }
 
+/// Asks the leader of a group to *seal* it: to commit an entry after which the group serves no more clients. Send this
+/// to each group of a keyspace before [`KeyspaceDelete`], because nodes that are cut off from group 0 would otherwise
+/// go on serving the deleted keyspace.
+///
+/// The answer says whether the entry is committed. Repeat the request until it is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GroupSeal {
+    /// The group to seal.
+    pub group: GroupId,
+}
+
 /// The answer to a `KeyspaceDelete`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum KeyspaceDeleted {

@@ -75,8 +75,8 @@ pub use io::{IoReport, IoRequest};
 pub use kept::{KeptReport, KeptRequest, LiveCommands, LogsReport, LogsRequest};
 pub use kept_nodes::KeptNodes;
 pub use keyspace::{
-    Keyspace, KeyspaceCreate, KeyspaceCreated, KeyspaceDelete, KeyspaceDeleted, KeyspaceDetails,
-    KeyspaceDetailsRequest, KeyspaceList, KeyspaceListRequest, KeyspaceRefusal,
+    GroupSeal, Keyspace, KeyspaceCreate, KeyspaceCreated, KeyspaceDelete, KeyspaceDeleted,
+    KeyspaceDetails, KeyspaceDetailsRequest, KeyspaceList, KeyspaceListRequest, KeyspaceRefusal,
 };
 pub use load::{GroupLoad, LoadReport, LoadRequest, ShardLoad};
 pub use losses::GroupAcknowledge;

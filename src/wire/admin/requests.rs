@@ -29,7 +29,7 @@ use super::encoding::decode;
 use super::io::{IoReport, IoRequest};
 use super::kept::{KeptReport, KeptRequest, LogsReport, LogsRequest};
 use super::keyspace::{
-    KeyspaceCreate, KeyspaceCreated, KeyspaceDelete, KeyspaceDeleted, KeyspaceDetails,
+    GroupSeal, KeyspaceCreate, KeyspaceCreated, KeyspaceDelete, KeyspaceDeleted, KeyspaceDetails,
     KeyspaceDetailsRequest, KeyspaceList, KeyspaceListRequest,
 };
 use super::load::{LoadReport, LoadRequest};
@@ -202,6 +202,7 @@ requests! {
     GroupsCountOn(GroupsCountOn) = GroupsCountOn -> (), for Cluster;
     GroupSkip(GroupSkip) = GroupSkip -> SkipState, for Group;
     GroupAcknowledge(GroupAcknowledge) = GroupAcknowledge -> bool, for Group;
+    GroupSeal(GroupSeal) = GroupSeal -> bool, for Group;
     SessionList(SessionListRequest) = SessionList -> SessionPage, for Group;
     SessionExpire(SessionExpire) = SessionExpire -> (), for Group;
     AccessChange(AccessChange) = AccessChange -> AccessChanged, for Cluster;

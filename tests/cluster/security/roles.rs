@@ -66,10 +66,13 @@ fn roles_hold_on_every_shard_reach_open_connections_and_are_audited() {
     certs.exits(&cluster, ("app", "session list --group 1"), 0);
     certs.exits(&cluster, ("app", "keyspace delete kv --yes"), 0);
     certs.demand_said(&cluster, "audit", "delete keyspace kv");
+    certs.demand_said(&cluster, "audit", "seal groups");
     for node in &mut cluster.nodes {
         certs.start(node, "required", "node");
     }
-    let actions = audited(&cluster, &certs);
+    let mut actions = audited(&cluster, &certs);
+    // The leader of the group records the seal, which may reach the audit after the deletion.
+    actions.retain(|it| it != r#""app" "seal groups for deletion""#);
     let last = [
         r#""boss" "grant read on k* to app""#,
         r#""boss" "revoke the role of app on k*""#,

@@ -43,7 +43,7 @@ pub(crate) fn operators() -> Vec<Decoder> {
             NodeReplace, RecoveryPromise, RecoveryRestart, RecoveryStep, ReplicaRecover,
             ReplicaReplace, SessionExpire, SessionListRequest, SettingsRequest, SlotMapRequest,
             StatusRequest, TimingRequest, UpgradeRequest, IoRequest, TuningRequest, ServicesRequest,
-            BackgroundRequest, LoadRequest,
+            BackgroundRequest, LoadRequest, GroupSeal,
             ServiceStateRequest,
         }
         access::{AccessChange, AccessListRequest, CallersRequest}

@@ -159,6 +159,9 @@ impl fmt::Display for Members<'_> {
         if !configuration.learners.is_empty() {
             write!(formatter, " learners={}", numbers(&configuration.learners))?;
         }
+        if configuration.plan().is_sealed {
+            write!(formatter, " sealed")?;
+        }
         Ok(())
     }
 }

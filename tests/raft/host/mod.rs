@@ -240,6 +240,12 @@ impl Cluster {
         answer.map(|_| ())
     }
 
+    /// Asks a leader to seal its group.
+    pub(crate) fn seal(&mut self, number: ReplicaNumber) -> Result<(), ChangeError> {
+        let answer = self.input(number, &[], |core, effects| core.seal(effects));
+        answer.map(|_| ())
+    }
+
     /// Forgets the log up to `index`: a checkpoint covers it.
     pub(crate) fn reclaim(&mut self, number: ReplicaNumber, index: Index) {
         let member = self.member_mut(number);

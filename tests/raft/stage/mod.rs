@@ -13,6 +13,7 @@
 //! | `run 30 [n1 n2]` | ticks (of those) with everything delivered in between; short trace |
 //! | `propose n1 a [b ..]`, `read n1`, `transfer n1 n2` | asks a replica |
 //! | `change n1 voters="1 2 4" [learners="3"] [passive="3"] [expected=INDEX]` | asks for other members |
+//! | `seal n1` | asks a leader to seal its group |
 //! | `deliver SELECT`, `drop SELECT`, `duplicate SELECT` | what stands in the queue |
 //! | `hold SELECT`, `release SELECT` | puts messages aside; brings them back behind all others |
 //! | `cut n1 n3`, `cut n1 to n3`, `isolate n1`, `heal` | links; what is under way on a cut link is lost |

@@ -25,7 +25,7 @@ impl Stage {
             }
             "tick" => self.tick(arguments),
             "run" => self.pass_time(arguments),
-            "propose" | "read" | "transfer" | "change" => self.ask(name, arguments),
+            "propose" | "read" | "transfer" | "change" | "seal" => self.ask(name, arguments),
             "deliver" => {
                 let selector = arguments.selector()?;
                 self.deliver(&selector, Detail::Full)
@@ -191,6 +191,11 @@ impl Stage {
             "transfer" => {
                 let to = arguments.member()?;
                 if let Err(error) = self.cluster()?.transfer(number, to) {
+                    self.show(format!("n{number} refuses: {error:?}"));
+                }
+            }
+            "seal" => {
+                if let Err(error) = self.cluster()?.seal(number) {
                     self.show(format!("n{number} refuses: {error:?}"));
                 }
             }

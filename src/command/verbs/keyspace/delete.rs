@@ -1,12 +1,23 @@
 //! `margay keyspace delete`: deletes a keyspace (a named set of Raft groups) with all its data. The command is safe to
 //! repeat.
+//!
+//! The deletion is an entry of group 0, the metadata group. A group whose quorum misses that entry could go on serving
+//! clients. So the command refuses unless most voters of each group are in contact with group 0, and it *seals* the
+//! groups first: each commits an entry after which it serves nobody.
+//!
+//! Some groups cannot commit that entry, for example because their disks are full, or because they still wait for a
+//! backup. For those, the command succeeds only once most voters have removed their replicas.
 
 use super::report::ReportKeyspace;
-use crate::cluster::{ClusterSnapshot, attempts, endpoint_failure, in_parallel, node_label};
+use super::sealing::seal;
+use crate::cluster::{
+    ClusterSnapshot, GroupOverview, attempts, endpoint_failure, in_parallel, node_label,
+    node_names, retry,
+};
 use crate::terminal::{Console, Globals, Outcome, argument_value, counted, refused};
 use clap::Args;
 use margay_client::operator::{self, Deadline, PAUSE, ask};
-use margay_engine::codes::Exit;
+use margay_engine::codes::{Code, Exit, Failure};
 use margay_types::{GroupId, NodeId};
 use margay_wire::admin::{
     GroupStatus, Keyspace, KeyspaceDelete, KeyspaceDeleted, MapNode, StatusRequest,
@@ -14,6 +25,9 @@ use margay_wire::admin::{
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+
+/// How long to wait for most voters of each group to be in contact with group 0.
+const CONTACT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long to wait for the nodes to remove their replicas. Nodes that take longer are listed as pending in the output.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -28,6 +42,10 @@ pub(super) struct Delete {
     /// Do it; without this, only show what would be lost
     #[arg(short, long)]
     yes: bool,
+
+    /// Accept that most voters of a group are away, and may go on serving it
+    #[arg(long)]
+    without_quorum: bool,
 }
 
 /// The JSON output, which describes the keyspace that was deleted, or would be deleted with `--yes`.
@@ -70,8 +88,15 @@ impl Delete {
             name: keyspace.name.clone(),
             created: keyspace.created,
         };
-        let snapshot = ClusterSnapshot::of(&endpoints, deadline.share(2))?;
-        let groups = keyspace.groups.clone();
+        // Group 0 may just be electing a leader, which its followers then learn a moment later.
+        let snapshot = retry(
+            deadline.share(2).at_most(CONTACT_TIMEOUT),
+            PAUSE,
+            || ClusterSnapshot::of(&endpoints, deadline.share(2)),
+            |it| (it.as_ref()).is_ok_and(|it| self.require_contact(it, &keyspace).is_err()),
+        )?;
+        let contact = self.require_contact(&snapshot, &keyspace);
+        let groups = groups_of(&snapshot, &keyspace);
         let mut report = Report::of(keyspace, &snapshot);
         if !self.yes {
             console.result(&report, text);
@@ -82,6 +107,8 @@ impl Delete {
                 consequence,
             ));
         }
+        contact?;
+        let sealed = seal(&snapshot, &groups, deadline.share(2));
         match operator::keyspace_delete(&endpoints, &request, time_left())
             .map_err(endpoint_failure)?
         {
@@ -89,9 +116,21 @@ impl Delete {
             // deleted the keyspace. In both cases the data that this command has listed is deleted.
             KeyspaceDeleted::Deleted(_) | KeyspaceDeleted::Gone => {
                 report.deleted = true;
-                report.pending_nodes =
-                    wait_for_removal(&snapshot, &groups, deadline.at_most(REMOVAL_TIMEOUT));
+                let could_serve = |pending: &[PendingNode]| {
+                    let is_pending =
+                        |node: NodeId| pending.iter().any(|it| it.node == node.number());
+                    let mut unsealed = groups.iter().filter(|it| !sealed.contains(&it.group));
+                    !self.without_quorum && unsealed.any(|it| !has_quorum_without(it, is_pending))
+                };
+                let wait = |deadline| wait_for_removal(&snapshot, &groups, deadline);
+                report.pending_nodes = wait(deadline.at_most(REMOVAL_TIMEOUT));
+                if could_serve(&report.pending_nodes) {
+                    report.pending_nodes = wait(deadline);
+                }
                 console.result(&report, text);
+                if could_serve(&report.pending_nodes) {
+                    return Err(self.removal_unconfirmed());
+                }
             }
             KeyspaceDeleted::RulesNeeded(rules) => {
                 let reason =
@@ -105,20 +144,72 @@ impl Delete {
         Ok(Exit::Done)
     }
 
+    /// Refuses unless most voters of each group are on nodes that answer and that know a leader of group 0. Those nodes
+    /// learn of the deletion at once.
+    fn require_contact(
+        &self,
+        snapshot: &ClusterSnapshot,
+        keyspace: &Keyspace,
+    ) -> Result<(), Failure> {
+        if self.without_quorum {
+            return Ok(());
+        }
+        let knows_leader = |it: &GroupStatus| it.group == GroupId::SYSTEM && it.leader.is_some();
+        // The operator has given up a node that is no longer in the map.
+        let is_away = |node: NodeId| {
+            let status = snapshot.status(node);
+            snapshot.map.node(node).is_some()
+                && !status.is_some_and(|it| it.groups.iter().any(knows_leader))
+        };
+        let groups = groups_of(snapshot, keyspace);
+        let Some(group) = groups.iter().find(|it| !has_quorum_without(it, is_away)) else {
+            return Ok(());
+        };
+        let away = group.voters().map(|it| it.node).filter(|it| is_away(*it));
+        Err(refused::keyspace(&self.name)
+            .because(format!(
+                "most voters of its group {} are out of reach, and could go on serving it",
+                group.group
+            ))
+            .with("away", node_names(&snapshot.map, away))
+            .remedy("bring these nodes back, and repeat the command")
+            .remedy("if they are lost or stopped, add --without-quorum"))
+    }
+
+    fn removal_unconfirmed(&self) -> Failure {
+        Failure::new(Code::BeingDeleted)
+            .with("keyspace", &self.name)
+            .with("reason", "it is deleted, but the nodes that have not removed their replicas may still serve it")
+            .remedy("margay health --wait   must succeed before you use the name again")
+    }
+
     fn absent_text(&self) -> String {
         format!("there is no keyspace {}: nothing was deleted", self.name)
     }
+}
+
+fn groups_of<'a>(snapshot: &'a ClusterSnapshot, keyspace: &Keyspace) -> Vec<GroupOverview<'a>> {
+    let mut groups = GroupOverview::all(snapshot);
+    groups.retain(|it| keyspace.groups.contains(&it.group));
+    groups
+}
+
+/// Returns whether the voters of `group` on the nodes that are not `is_away` form a quorum.
+fn has_quorum_without(group: &GroupOverview<'_>, is_away: impl Fn(NodeId) -> bool) -> bool {
+    let away_count = group.voters().filter(|it| is_away(it.node)).count();
+    away_count == 0 || group.voters().count() - away_count >= group.quorum()
 }
 
 /// Waits until the member nodes of `groups` have removed their replicas. Returns the nodes that have not done so by the
 /// deadline, or that do not answer.
 fn wait_for_removal(
     snapshot: &ClusterSnapshot,
-    groups: &[GroupId],
+    groups: &[GroupOverview<'_>],
     deadline: Deadline,
 ) -> Vec<PendingNode> {
-    let known = groups.iter().filter_map(|group| snapshot.map.group(*group));
-    let members: BTreeSet<NodeId> = known.flat_map(|it| it.members.iter().copied()).collect();
+    let members = groups.iter().flat_map(|it| &it.members);
+    let members: BTreeSet<NodeId> = members.map(|it| it.node).collect();
+    let groups: Vec<GroupId> = groups.iter().map(|it| it.group).collect();
     let members: Vec<&MapNode> = members
         .iter()
         .filter_map(|it| snapshot.map.node(*it))

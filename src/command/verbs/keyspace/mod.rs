@@ -10,6 +10,7 @@ mod list;
 mod options;
 mod options_update;
 mod report;
+mod sealing;
 mod show;
 
 use crate::terminal::{Console, Globals, Outcome};

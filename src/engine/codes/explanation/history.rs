@@ -52,6 +52,19 @@ pub(super) const OTHER_HISTORY: Explanation = Explanation {
     concerns: &["margay health", "margay keyspace list", "M220", "M221"],
 };
 
+pub(super) const BEING_DELETED: Explanation = Explanation {
+    meaning: "`margay keyspace delete` has sealed this group, and has not yet removed the keyspace. The command is \
+              still at work, or it was interrupted. The command itself fails with this code if it has removed the \
+              keyspace, but nodes went away before a group that it could not seal was gone.",
+    danger: "Clients are told that a sealed keyspace was deleted, but it still takes space and keeps its name. A group \
+             without a seal can serve clients on the nodes that are away, until they hear from the cluster.",
+    done: "The group refuses all clients, so that it cannot serve them on nodes that miss the deletion.",
+    remedy: "Wait for the command. If it is no longer running, repeat it. If it names nodes, bring them back \
+             before you use the keyspace's name again.",
+    avoid: "Do not wait for the keyspace to serve again: a seal is final.",
+    concerns: &["margay keyspace delete"],
+};
+
 pub(super) const GROUPS_DELETED: Explanation = Explanation {
     meaning: "A keyspace was deleted with `margay keyspace delete`, and this node removed its replicas.",
     danger: "None for the cluster. The deletion is final.",

@@ -123,20 +123,18 @@ impl<S: Environment> ShardContext<S> {
             (payload.len() != size_of::<LimitsLayout>()).then_some(payload)
         });
         let rules = settings.map(|it| Settings::decode(it).map_or(Rules::NEWEST, |it| it.rules));
-        // A configuration entry in a newer encoding needs the format of `Rules::MEMBERS`.
-        let is_newer_configuration = |record: &RecordView<'_>| {
-            record.kind() == RecordKind::Entry(EntryKind::Configuration)
-                && record
-                    .entry()
-                    .is_some_and(|it| !Configuration::is_version_1_payload(it.payload))
-        };
-        let members_rules = records
-            .iter()
-            .any(is_newer_configuration)
-            .then_some(Rules::MEMBERS);
+        // A configuration entry needs the format that has introduced its encoding.
+        let configuration_rules = records.iter().filter_map(|record| {
+            let is_configuration = record.kind() == RecordKind::Entry(EntryKind::Configuration);
+            match record.entry().filter(|_| is_configuration)?.payload {
+                it if Configuration::is_version_1_payload(it) => None,
+                it if Configuration::is_sealed_payload(it) => Some(Rules::SEALING),
+                _ => Some(Rules::MEMBERS),
+            }
+        });
         rules
+            .chain(configuration_rules)
             .max()
-            .max(members_rules)
             .is_none_or(|rules| self.format.request(rules))
     }
 

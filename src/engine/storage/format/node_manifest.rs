@@ -46,8 +46,8 @@ use margay_types::{
 use zerocopy::little_endian::{U16, U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
-/// The newest format of a node's manifest. It corresponds to cluster version 13; see [`format_of`].
-pub const FORMAT: u16 = 11;
+/// The newest format of a node's manifest. It corresponds to cluster version 14; see [`format_of`].
+pub const FORMAT: u16 = 12;
 
 /// Returns the manifest format for the cluster version `rules`. The cluster version determines which kinds of records
 /// the nodes may write.
@@ -67,6 +67,7 @@ pub const fn format_of(rules: Rules) -> u16 {
         10 => 8,
         11 => 9,
         12 => 10,
+        13 => 11,
         _ => FORMAT,
     }
 }

@@ -181,6 +181,7 @@ fn role_for_operator<'a, S: Environment>(
         | Operation::SessionList(_)
         | Operation::SessionExpire(_)
         | Operation::GroupTransfer(_)
+        | Operation::GroupSeal(_)
         | Operation::GroupSkip(_)
             if group != GroupId::SYSTEM =>
         {

@@ -14,6 +14,7 @@
 use crate::limits::{APPEND_BYTES_MAX, FOLLOWER_WINDOW_BYTES};
 use crate::shard::parts::Environment;
 use crate::shard::parts::stage_sampler::StageSampler;
+use crate::shard::replica::members::sealing;
 use crate::shard::replica::{Group, Leader, ShardContext};
 use crate::storage::record::{self, RecordView};
 use crate::storage::{CachedEntries, EntryLookup, NewEntry};
@@ -302,6 +303,7 @@ impl Group {
         if has_change {
             self.sync_history(context);
             self.note_leader(context);
+            sealing::dismiss_clients(self, context);
         }
         effects.clear();
         context.effects = effects;

@@ -29,6 +29,8 @@ pub(super) struct Members {
     /// The most recent sender that is not in this replica's configuration, and its node. Typically the sender is a new
     /// member, and this replica has not received the entry that added it yet.
     unknown_sender: Option<(ReplicaNumber, NodeId)>,
+    /// Whether the configuration seals the group. Each request of a client checks this.
+    is_sealed: bool,
 }
 
 impl Members {
@@ -51,6 +53,7 @@ impl Members {
             inline,
             overflow,
             unknown_sender: None,
+            is_sealed: configuration.plan().is_sealed,
         }
     }
 
@@ -145,6 +148,11 @@ impl Routing<'_> {
 }
 
 impl Group {
+    /// Returns whether the current configuration seals the group, which then serves no clients (see `sealing`).
+    pub(crate) fn is_sealed(&self) -> bool {
+        self.members.is_sealed
+    }
+
     /// Returns the helper that addresses messages to the other members.
     pub(crate) fn routing(&self) -> Routing<'_> {
         Routing {

@@ -166,6 +166,8 @@ pub(super) fn wording_of(request: &OperatorRequest, nodes: &NodeStates) -> Optio
             it.change.as_ref().filter(|it| !it.is_plan)?;
             Wording::for_enum(it, format!("alter the options of group {group}"))
         }
+        // The text names no group, so that the requests for all groups of a keyspace are suppressed as duplicates.
+        Operation::GroupSeal(_) => Wording::always_done("seal groups for deletion".to_owned()),
         Operation::GroupAcknowledge(_) => {
             Wording::always_done(format!("acknowledge the losses of group {group}"))
         }

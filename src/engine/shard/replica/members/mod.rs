@@ -7,6 +7,7 @@
 //! * `next_step` computes the next step towards the requested members.
 //! * `replica_replacement` replaces a replica by a new replica on the same node.
 //! * `removal_proofs` proves to a removed member that it may shut down.
+//! * `sealing` makes a group refuse all clients before it is deleted.
 //! * `stamps` distinguishes groups that have the same id.
 //!
 //! Invariants:
@@ -19,4 +20,5 @@ mod next_step;
 pub(crate) mod reconfiguration;
 pub(crate) mod removal_proofs;
 pub(crate) mod replica_replacement;
+pub(crate) mod sealing;
 pub(crate) mod stamps;

@@ -76,6 +76,7 @@ impl Walk {
             greatest_number: self.configuration.greatest_number(),
             intents: target.intents,
             wanted_at: target.revision,
+            is_sealed: false,
         };
         let next = Configuration {
             voters: target.voters,

@@ -262,13 +262,7 @@ impl Group {
         context: &mut ShardContext<S>,
         target: TargetMembers,
     ) -> Result<(), ChangeError> {
-        if self.is_holding(context) {
-            return Err(ChangeError::NoCommitInTerm);
-        }
-        // A node with a full disk needs membership changes to get rid of its replicas, so the entries may use the log's
-        // reserved space.
-        let (log, bytes) = (&mut context.log, 2 * CONFIGURATION_BYTES_MAX);
-        if !log.make_space(bytes) && !log.make_space_using_reserve(bytes) {
+        if !self.make_space_for_configuration(context) {
             return Err(ChangeError::NoCommitInTerm);
         }
         let expected = self.replica.configuration_index();
@@ -276,6 +270,19 @@ impl Group {
             core.change_members(expected, target, effects)
         });
         changed.map(|_| ())
+    }
+
+    /// Makes space in the log for the entries of one change of the configuration. Returns `false` if there is none, or
+    /// if a backup has paused the leader's appends.
+    pub(super) fn make_space_for_configuration<S: Environment>(
+        &self,
+        context: &mut ShardContext<S>,
+    ) -> bool {
+        // A node with a full disk needs these changes to get rid of its replicas, so the entries may use the log's
+        // reserved space.
+        let bytes = 2 * CONFIGURATION_BYTES_MAX;
+        !self.is_holding(context)
+            && (context.log.make_space(bytes) || context.log.make_space_using_reserve(bytes))
     }
 }
 

@@ -34,6 +34,7 @@ use crate::shard::parts::reason::reason;
 use crate::shard::parts::{Environment, Notice};
 use crate::shard::repair::Repairs;
 use crate::shard::replica::journal::{self, FlushMode};
+use crate::shard::replica::members::sealing;
 use crate::shard::replica::pressure::headroom::Headroom;
 use crate::shard::replica::pressure::space::little_space_reason;
 use crate::shard::replica::{Group, Groups, ShardContext};
@@ -117,8 +118,8 @@ impl<S: Environment> Shard<S> {
         let mut reasons: Vec<HealthReason> = Vec::new();
         let shard = self.context.facts.shard;
         let stopped = self.groups.iter().filter_map(|(id, group)| {
-            group
-                .unloaded_notice(&self.context)
+            sealing::notice(group)
+                .or_else(|| group.unloaded_notice(&self.context))
                 .or_else(|| group.restore_notice())
                 .or_else(|| group.machine.state.notice(id))
         });

@@ -16,6 +16,7 @@ use crate::shard::parts::requests::requester_kind::DecodedRequest;
 use crate::shard::parts::{ConnectionId, Environment, Requester};
 use crate::shard::replica::group::events::listeners::EventRoute;
 use crate::shard::replica::group::queries::QueryOption;
+use crate::shard::replica::members::sealing;
 use crate::shard::replica::{Group, ShardContext, journal};
 use crate::shard::turn::shard::Shard;
 use margay_types::{GroupId, Overflow, Term};
@@ -105,11 +106,13 @@ impl<S: Environment> Shard<S> {
         Ok(())
     }
 
-    /// Looks up the group that a client's request names. Fails like `group_for_request`, and also for two kinds of
+    /// Looks up the group that a client's request names. Fails like `group_for_request`, and also for three kinds of
     /// groups:
     ///
     /// * Group 0, which holds the cluster's metadata. It is accessed through dedicated requests.
     /// * A group that is being restored from a backup. Its state machine is *closed* until the restore ends.
+    /// * A group that is *sealed*, because its keyspace is being deleted.
+    #[inline]
     fn client_group(
         &mut self,
         group: GroupId,
@@ -118,6 +121,9 @@ impl<S: Environment> Shard<S> {
             return Err(Refusal::BadRequest);
         }
         let (group, context) = self.group_for_request(group)?;
+        if group.is_sealed() {
+            return Err(sealing::refusal(group));
+        }
         if group.machine.host.is_closed() {
             return Err(group.refusal_while_closed());
         }
@@ -212,7 +218,7 @@ impl<S: Environment> Shard<S> {
         let attachment = self.find_attachment(to, command.attachment)?;
         self.groups
             .prefetch_for_command(&self.context, attachment.group);
-        let (group, context) = self.group_for_request(attachment.group)?;
+        let (group, context) = self.client_group(attachment.group)?;
         group.on_command(context, to, &attachment, command.payload);
         Ok(())
     }
@@ -237,7 +243,7 @@ impl<S: Environment> Shard<S> {
         listen: Listen,
     ) -> Result<(), Refusal> {
         let attachment = self.find_attachment(to, listen.attachment)?;
-        let (group, context) = self.group_for_request(attachment.group)?;
+        let (group, context) = self.client_group(attachment.group)?;
         group.on_listen(context, to, route, attachment.session, &listen)
     }
 
@@ -251,7 +257,7 @@ impl<S: Environment> Shard<S> {
     /// Handles a request to refresh a session through a log entry.
     fn on_renew(&mut self, to: Requester, renew: Renew) -> Result<(), Refusal> {
         let attachment = self.find_attachment(to, renew.attachment)?;
-        let (group, context) = self.group_for_request(attachment.group)?;
+        let (group, context) = self.client_group(attachment.group)?;
         group.on_renew(context, to, attachment.session, renew)
     }
 
@@ -339,7 +345,9 @@ impl<S: Environment> Shard<S> {
                 .context
                 .attachments
                 .find(to.connection, item.attachment.0);
-            let Some(attachment) = found else {
+            // The client of a sealed group then attaches again, and learns of the deletion.
+            let is_sealed = |group| self.groups.get(&group).is_some_and(|it| it.is_sealed());
+            let Some(attachment) = found.filter(|it| !is_sealed(it.group)) else {
                 detached.push(Detached {
                     attachment: item.attachment,
                     code: Code::UnknownAttachment,

@@ -15,6 +15,7 @@ use crate::shard::parts::background_report::background_report;
 use crate::shard::parts::links::gather_query::GatherQuery;
 use crate::shard::parts::{Environment, Requester, SiblingMessage, SiblingPayload};
 use crate::shard::repair::forced_recovery::{Replicas, StepOutcome};
+use crate::shard::replica::members::sealing;
 use crate::shard::replica::{Group, ShardContext, checkpoint, divergence, journal, shapes};
 use crate::shard::turn::health;
 use crate::shard::turn::shard::Shard;
@@ -185,6 +186,10 @@ impl<S: Environment> Shard<S> {
             Operation::GroupAcknowledge(request) => respond(to, request, |it| {
                 let (group, context) = self.group_for_request(it.group)?;
                 Ok(group.acknowledge_losses(context))
+            }),
+            Operation::GroupSeal(request) => respond(to, request, |it| {
+                let (group, context) = self.group_for_request(it.group)?;
+                sealing::seal(group, context)
             }),
             Operation::GroupSkip(request) => respond(to, request, |it| {
                 let (group, context) = self.group_for_request(it.group)?;

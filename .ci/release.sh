@@ -5,7 +5,7 @@
 . .ci/checks.sh
 
 # shellcheck disable=SC2034 # for the scripts that source this
-newest_release=83177fde
+newest_release=0a34877d
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 
 # has_history COMMIT WHAT: whether this clone has the commit. If not, WHAT is listed as skipped.

@@ -237,7 +237,7 @@ impl Written {
 }
 
 /// The folders of the kept files, oldest first.
-pub(crate) fn formats() -> [PathBuf; 6] {
+pub(crate) fn formats() -> [PathBuf; 7] {
     [
         "format-1",
         "format-2",
@@ -245,6 +245,7 @@ pub(crate) fn formats() -> [PathBuf; 6] {
         "format-8",
         "format-9",
         "format-10",
+        "format-11",
     ]
     .map(|name| Path::new(env!("CARGO_MANIFEST_DIR")).join(name))
 }

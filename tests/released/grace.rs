@@ -107,3 +107,22 @@ fn a_store_of_one_released_node_survives_it_after_the_command_that_health_prints
     cluster.nodes[0].kill();
     demand_leases(&cluster);
 }
+
+/// From 0.1.3 on, the directory records that the number of replicas was a default.
+#[test]
+fn a_store_of_one_node_of_format_11_grows_by_itself_and_survives_that_node() {
+    let today = Version::Today;
+    let mut cluster = GRACE.open(today, &Written::read(&formats()[6], GRACE.name));
+    demand_leases(&cluster);
+    for _ in 0..2 {
+        let node = cluster.add_node(today);
+        cluster.succeeds(today, &["node", "join", &node]);
+    }
+    eventually("the first node can stop", || {
+        let check = ["node", "stop-check", "1", "-e", &cluster.nodes[0].address()];
+        let output = today.margay(&check).output().unwrap();
+        output.status.success().then_some(()).ok_or(output)
+    });
+    cluster.nodes[0].kill();
+    demand_leases(&cluster);
+}

@@ -17,6 +17,10 @@ pub const NODE_UNIT: &str = "margay-node:";
 /// the cluster follows the prefix.
 pub(crate) const AUTHORITY_UNIT: &str = "margay-authority:";
 
+/// The reason why a certificate is valid for no host, worded to follow "the certificate".
+pub(crate) const NO_HOST_FAULT: &str =
+    "names no host: it needs a DNS name or an IP address as a subjectAltName";
+
 /// The maximum length of a principal's name.
 const NAME_BYTES_MAX: usize = 128;
 
@@ -186,6 +190,11 @@ impl Certificate {
         pair.is_some_and(|(parsed, host)| verify_server_name(&parsed, &host).is_ok())
     }
 
+    /// Returns whether the certificate is valid for any host. It is not if its only alternative names are URIs.
+    pub(crate) const fn names_host(&self) -> bool {
+        self.names_host
+    }
+
     /// Returns the last second of the validity period, in seconds since 1970.
     #[must_use]
     pub const fn expiry_seconds(&self) -> u64 {
@@ -216,7 +225,7 @@ impl Certificate {
         } else if !self.allows_handshakes {
             Some("lacks the key usage digitalSignature")
         } else if !self.names_host {
-            Some("names no host: it needs a DNS name or an IP address as a subjectAltName")
+            Some(NO_HOST_FAULT)
         } else {
             None
         }

@@ -3,7 +3,7 @@
 //! configurations for clients and servers.
 
 use crate::causes::describe_fault;
-use crate::certificate::{Certificate, NODE_UNIT, unix_seconds};
+use crate::certificate::{Certificate, NO_HOST_FAULT, NODE_UNIT, unix_seconds};
 use crate::chain::Chain;
 use crate::files::{self, Contents, FileError, Files};
 use crate::keys;
@@ -40,7 +40,7 @@ pub enum Usage {
     /// within its validity period.
     Server,
     /// Credentials of a cluster node, which is both a client and a server of other nodes. The certificate must meet the
-    /// requirements of `Server`, name a cluster, and have a DNS name, URI or IP address as a subject alternative name.
+    /// requirements of `Server`, name a cluster, and have a DNS name or an IP address as a subject alternative name.
     /// The node's own trusted authorities must accept it both as a client and as a server certificate.
     Node,
 }
@@ -351,8 +351,8 @@ fn check_for_usage(chain: &[Certificate], trust: &Trust, usage: Usage) -> Result
             "is not that of a node: its subject lacks OU={NODE_UNIT}CLUSTER"
         ));
     }
-    if own.hosts().is_empty() {
-        return Err("names no host: it needs subject alternative names".to_owned());
+    if !own.names_host() {
+        return Err(NO_HOST_FAULT.to_owned());
     }
     trust
         .verify(own, &to_der_list(&chain[1..]))

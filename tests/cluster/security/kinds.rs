@@ -38,6 +38,8 @@ cat alone.crt middle.crt >chain.crt
 tr '\n' ' ' <chain.crt >spaces.crt
 tr -d '\n' <chain.crt >joined.crt
 sed 's/$/\\n/' chain.crt | tr -d '\n' >escaped.crt
+openssl req -new -key good.key -subj /OU=margay-node:prod/CN=uri |
+    openssl x509 -req -CA P-256.crt -CAkey P-256.key -extfile <(echo subjectAltName=URI:spiffe://prod/n1) -out uri.crt
 base64 good.crt >encoded.crt
 openssl crl2pkcs7 -nocrl -certfile good.crt -out pkcs7.crt
 openssl x509 -in good.crt -trustout -out trusted.crt
@@ -88,6 +90,19 @@ fn the_check_names_each_certificate_that_a_door_refuses() {
             );
         }
     }
+}
+
+#[test]
+fn a_node_refuses_a_certificate_whose_only_alternative_name_is_a_uri() {
+    let Some(folder) = made() else { return };
+    let line = "check config --data n1 --set security.mode=required --set security.admin=root \
+                --set security.ca=ca.crt --set security.cert=uri.crt --set security.key=good.key";
+    let mut check = margay(&Vec::from_iter(line.split(' ')));
+    let output = check.current_dir(&folder).output().unwrap();
+    assert!(
+        output.status.code() == Some(10) && format!("{output:?}").contains("names no host"),
+        "{output:?}"
+    );
 }
 
 #[test]

@@ -371,8 +371,8 @@ fn describe_error(error: &Error) -> String {
 /// `certificate`. Returns `None` if it would. Otherwise returns the reason, which is worded to follow "the
 /// certificate".
 ///
-/// The client's own certificate must come first in its file. Unlike `Credentials::read`, this function does not reorder
-/// the chain.
+/// The chain may begin with the root, as for `Credentials::read`. There is no key to match here, so the client's own
+/// certificate is the first one that has issued no other certificate in the file.
 ///
 /// # Errors
 /// Fails if a file cannot be read, or contains no valid certificate.
@@ -381,7 +381,14 @@ pub fn client_fault(authorities: &Path, certificate: &Path) -> Result<Option<Str
         read_certificates(path, &files::read(path)?)
     });
     let trust = Trust::new(Some(authorities), &read(authorities)?, &provider)?;
-    let chain = read(certificate)?;
+    let mut chain = read(certificate)?;
+    let is_leaf = |it: &Certificate| {
+        !chain
+            .iter()
+            .any(|other| other != it && it.is_issuer_of(other))
+    };
+    let own = chain.iter().position(is_leaf).unwrap_or(0);
+    chain[..=own].reverse();
     let verified = trust.verifier.verify_client_cert(
         chain[0].der(),
         &to_der_list(&chain[1..]),

@@ -55,7 +55,7 @@ enum Action {
     /// Tell whether a door or gateway would let in clients with these certificates
     #[command(after_help = "Exit code: 0 if it takes all, 10 if it refuses one.")]
     Check {
-        /// The certificate of each client, followed by its intermediate ones
+        /// The certificate of each client, with its intermediate ones
         #[arg(value_name = "FILE", required = true)]
         files: Vec<PathBuf>,
 

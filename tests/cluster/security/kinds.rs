@@ -35,6 +35,8 @@ sign policy P-256 certificatePolicies=critical,1.2.3.4 <good.key
 curve P-256 | sign middle P-256 basicConstraints=CA:TRUE
 sign alone middle <good.key
 cat alone.crt middle.crt >chain.crt
+cat P-256.crt middle.crt alone.crt >root-first.crt
+cat P-256.crt any.crt >root-before-any.crt
 tr '\n' ' ' <chain.crt >spaces.crt
 tr -d '\n' <chain.crt >joined.crt
 sed 's/$/\\n/' chain.crt | tr -d '\n' >escaped.crt
@@ -66,10 +68,14 @@ fn made() -> Option<TempDir> {
 fn the_check_names_each_certificate_that_a_door_refuses() {
     let Some(folder) = made() else { return };
     for (names, exit, words) in [
-        ("good p384 rsa ed chain spaces joined escaped", 0, "taken"),
+        (
+            "good p384 rsa ed chain root-first spaces joined escaped",
+            0,
+            "taken",
+        ),
         ("short p521", 10, "needs a key"),
         ("issuer sha512", 10, "signature"),
-        ("any", 10, "extended key usage"),
+        ("any root-before-any", 10, "extended key usage"),
         ("policy", 10, "critical"),
         ("middle", 10, "of an authority"),
         ("alone", 10, "intermediate"),

@@ -237,8 +237,8 @@ codes! {
     /// The groups of a backup could not be saved at a single point in time.
     NotOneMoment = 187, NotReached, "the backup is not of one moment";
 
-    /// An environment variable overrides a setting of the configuration file with a different value.
-    FileOverridden = 190, Done, "a variable overrides the file";
+    /// An environment variable or an option overrides a setting of the configuration file with a different value.
+    FileOverridden = 190, Done, "a variable or an option overrides the file";
     /// The shards have less processor time than they need, or helper threads can only run on the shards' cores.
     CoresCrowded = 191, Done, "the cores are crowded";
     /// Notifications cannot be sent to the service manager.

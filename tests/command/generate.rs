@@ -151,6 +151,16 @@ fn a_variable_that_overrides_the_file_is_named() {
     }
 }
 
+#[test]
+fn an_option_that_overrides_the_file_is_named() {
+    let (_folder, path) = file("data = '/srv/a'\n");
+    for (data, is_named) in [("/srv/b", true), ("/srv/a/", false)] {
+        let run = margay(&["check", "config", "-c", text(&path), "--data", data]);
+        run.succeeds();
+        assert_eq!(run.stderr.contains("M190 `data`"), is_named, "{run:?}");
+    }
+}
+
 /// What a server of this name prints.
 fn generated(name: &str, arguments: &[&str]) -> String {
     let mut command = Command::new(env!("CARGO_BIN_EXE_margay"));

@@ -219,7 +219,11 @@ fn a_file_that_overrides_the_profile_with_another_value_is_named() {
     let warning = check("log.spares = 3", &[]);
     let expected = "M280 `log.spares` = 8 of profile PROFILE:2 has no effect: file FILE:2 sets 3";
     assert!(warning.contains(expected), "{warning}");
-    assert_eq!(check("log.spares = 3", &["--set", "log.spares=8"]), "");
+    let warning = check("log.spares = 3", &["--set", "log.spares=8"]);
+    assert!(
+        warning.contains("M190") && !warning.contains("M280"),
+        "{warning}"
+    );
     for toml in [
         "log.spares = 8",
         "log.segment_bytes = '1024MiB'",

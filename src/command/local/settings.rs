@@ -81,8 +81,8 @@ pub(crate) fn resolve(console: &Console, layers: &Layers) -> Result<Config, Fail
 
 /// Returns warnings about four kinds of settings:
 ///
-/// * A setting in the configuration file that an environment variable overrides. This is easy to miss when editing the
-///   file of a service.
+/// * A setting in the configuration file that an environment variable or an option overrides. This is easy to miss when
+///   editing the file of a service, because the unit hides both.
 /// * A setting of the profile that the configuration file overrides, which can undo a tuned value.
 /// * A certificate that is not used, because TLS is off.
 /// * A value that is probably a mistake.
@@ -98,9 +98,9 @@ pub(crate) fn warnings(layers: &Layers) -> impl Iterator<Item = (Code, String)> 
             (Code::Unprotected, text.to_owned())
         });
     let overridden = SETTINGS.iter().filter_map(|setting| {
-        let (variable, file) = layers.overriding_variable(setting.key)?;
+        let (winner, file) = layers.file_override(setting.key)?;
         let text = format!(
-            "`{}` of {file} has no effect: {variable} overrides it",
+            "`{}` of {file} has no effect: {winner} overrides it",
             setting.key
         );
         Some((Code::FileOverridden, text))

@@ -175,22 +175,22 @@ impl Layers {
         Some((&sourced.text, &sourced.source))
     }
 
-    /// Detects an environment variable that overrides the configuration file with a different value for `key`. Returns
-    /// the variable's name and the location of the overridden value. Returns `None` if the effective value does not
-    /// come from such a variable.
-    pub fn overriding_variable(&self, key: &str) -> Option<(&str, &Source)> {
-        let (last, earlier) = self.values.get(key)?.split_last()?;
-        let Source::Variable(name) = &last.source else {
+    /// Detects an environment variable or a flag that overrides the configuration file with a different value for
+    /// `key`. Returns the name of the variable or flag, and the location of the overridden value.
+    #[must_use]
+    pub fn file_override(&self, key: &str) -> Option<(&str, &Source)> {
+        let (key, values) = self.values.get_key_value(key)?;
+        let (last, earlier) = values.split_last()?;
+        let (Source::Variable(name) | Source::Flag(name)) = &last.source else {
             return None;
         };
         let from_file = earlier
             .iter()
             .rfind(|it| matches!(it.source, Source::File { .. }))?;
-        (from_file.text != last.text).then_some((name, &from_file.source))
+        (!self.is_same(key, from_file, last)).then_some((name, &from_file.source))
     }
 
     /// Detects that the effective value of `key` comes from the configuration file, and differs from the profile's.
-    /// Two spellings of one value, such as `1GiB` and `1024MiB`, do not differ.
     #[must_use]
     pub fn profile_override(&self, key: &str) -> Option<ProfileOverride<'_>> {
         let (key, values) = self.values.get_key_value(key)?;
@@ -199,16 +199,20 @@ impl Layers {
             .filter(|it| matches!(it.source, Source::File { .. }))?;
         let is_of_profile = |it: &&SourcedValue| matches!(it.source, Source::Profile { .. });
         let from_profile = values.iter().rfind(is_of_profile)?;
-        let is_same = from_file.text == from_profile.text
-            || self
-                .parse_with(key, from_file)
-                .is_some_and(|it| self.parse_with(key, from_profile) == Some(it));
-        (!is_same).then_some(ProfileOverride {
+        (!self.is_same(key, from_file, from_profile)).then_some(ProfileOverride {
             profile_value: &from_profile.text,
             profile: &from_profile.source,
             file_value: &from_file.text,
             file: &from_file.source,
         })
+    }
+
+    /// Returns whether two values of `key` mean the same, as `1GiB` and `1024MiB` do.
+    fn is_same(&self, key: &'static str, one: &SourcedValue, other: &SourcedValue) -> bool {
+        one.text == other.text
+            || self
+                .parse_with(key, one)
+                .is_some_and(|it| self.parse_with(key, other) == Some(it))
     }
 
     /// Returns the configuration that results if `key` has `value`, without its unparsed texts. Returns `None` if that

@@ -51,14 +51,14 @@ pub(super) const OTHER_OWNER: Explanation = Explanation {
     concerns: &["data", "User=", "M116"],
 };
 
-/// An environment variable overrides a setting in the configuration file.
+/// An environment variable or an option overrides a setting in the configuration file.
 pub(super) const FILE_OVERRIDDEN: Explanation = Explanation {
-    meaning: "A setting is in the configuration file and in the environment, with different values. The variable \
-              wins. The unit of `margay generate systemd` may set one.",
+    meaning: "A setting is in the configuration file, and has another value in the environment or on the command \
+              line. The file loses. The unit of `margay generate systemd` may have such a variable or option.",
     danger: "The value in the configuration file has no effect.",
-    done: "Margay uses the value of the variable.",
+    done: "Margay uses the value of the variable or option.",
     remedy: "Remove one of the two. For a generated unit, generate it again: it leaves out what the file sets. \
-             `systemctl cat` shows the variables of a service.",
+             `systemctl cat` shows the variables and options of a service.",
     avoid: "Do not expect a restart alone to apply the value in the file.",
     concerns: &["--config", "Environment=", "margay config show"],
 };

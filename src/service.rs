@@ -57,8 +57,6 @@ struct BootPlan {
     /// The random number from which the ids of new logs are derived.
     secret: u64,
     security: Option<Arc<Security>>,
-    /// Whether a certificate is configured but `security.mode` is not. The node then runs without TLS.
-    lacks_security_mode: bool,
 }
 
 /// Runs the shards of a node until they stop. Returns `Some` with an error code if a shard stopped by itself, for
@@ -103,7 +101,6 @@ pub(crate) fn run(machines: &Registry, start: PreparedNode) -> Result<Option<Cod
         data: config.data.clone(),
         secret,
         security: security.clone(),
-        lacks_security_mode: config.lacks_security_mode,
     };
     let preparation = Preparation::new();
     let executor = Executor::start(
@@ -327,9 +324,7 @@ impl BootPlan {
             environment.outbox,
             environment.clock,
         );
-        Ok(ShardCore::new(facts, shard)
-            .with_missing_security_mode(self.lacks_security_mode)
-            .with_security(self.security))
+        Ok(ShardCore::new(facts, shard).with_security(self.security))
     }
 }
 

@@ -86,7 +86,7 @@ impl Arguments {
             return Ok(());
         }
         let text = "this command connects to no node, so the options of TLS have no effect\n\n  \
-                    A node has the settings security.mode, security.ca, security.cert, security.key and security.admin";
+                    A node has `certs install`, or the settings security.ca, security.cert and security.key";
         Err(Self::command().error(ErrorKind::ArgumentConflict, text))
     }
 

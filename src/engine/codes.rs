@@ -413,6 +413,8 @@ codes! {
 
     /// The configuration file has another value for a setting than the profile, so the profile's value has no effect.
     ProfileOverridden = 280, Done, "the file overrides the profile";
+    /// A node without certificates would listen beyond loopback, and its operator has not turned TLS off.
+    NodeExposed = 281, Configuration, "the node would be open to the network";
 
     /// A group has no leader, although a quorum of its voters answers. Either an election is in progress, or the voters
     /// cannot reach each other.

@@ -1,15 +1,18 @@
-# Three nodes on one host, each with a door for the clients of etcd. They have no TLS: whoever reaches their network
-# can do everything.
+# Three nodes on one host, each with a door for the clients of etcd. All ports need a certificate, except for health
+# probes. Run these commands once:
 #
-#   echo FOUND_UNTIL=$(date -u -d '1 hour' +%FT%TZ) > .env     # once
+#   docker run --rm -u $(id -u) -v "$PWD:/w" localhost/margay:0.2.0 \
+#       certs init /w/certs --cluster margay --nodes n1,n2,n3
+#   for n in n1 n2 n3; do cat certs/$n.* certs/ca.crt | docker compose run --rm -T $n certs install; done
+#   echo FOUND_UNTIL=$(date -u -d '1 hour' +%FT%TZ) > .env
 #   docker compose up -d
-#   etcdctl put greeting hello
+#   etcdctl --endpoints https://127.0.0.1:2379 --cacert certs/ca.crt --cert certs/root.crt --key certs/root.key put a 1
 #
-# After that time, a node refuses an empty volume. So lost volumes never turn into an empty store.
+# After the time in FOUND_UNTIL, a node refuses an empty volume. So lost volumes never turn into an empty store.
 name: margay
 
 x-node: &node
-  image: localhost/margay:0.1.3
+  image: localhost/margay:0.2.0
   restart: unless-stopped
   read_only: true
   cap_drop: [ALL]
@@ -20,8 +23,8 @@ x-node: &node
     MARGAY_CLUSTER_FOUND_UNTIL: ${FOUND_UNTIL:-none}
     MARGAY_SHARDS_CORES: anywhere:1
     MARGAY_HTTP_LISTEN: "[::]:7480"
+    MARGAY_HTTP_TLS: open-probes
     MARGAY_ETCD_LISTEN: "[::]:2379"
-    MARGAY_ETCD_OPTIONS: --insecure
 
 services:
   n1:

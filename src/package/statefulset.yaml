@@ -1,10 +1,14 @@
-# Three nodes in Kubernetes, with doors at margay-etcd:2379. They have no TLS: whoever reaches the pods can do
-# everything. Push the image to your registry, and name it below.
+# Three nodes in Kubernetes, with doors at https://margay-etcd:2379. All ports need a certificate, except for health
+# probes. Push the image to your registry, and name it below. Then run these commands once, with your namespace:
 #
-#   kubectl create configmap margay-founding --from-literal until=$(date -u -d '1 hour' +%FT%TZ)     # once
+#   margay certs init certs --cluster margay
+#   margay certs node certs node --hosts '*.margay.default.svc,margay-etcd,margay-etcd.default.svc'
+#   margay certs client certs root
+#   kubectl create secret generic margay-tls --from-file certs/ca.crt,certs/node.crt,certs/node.key
+#   kubectl create configmap margay-founding --from-literal until=$(date -u -d '1 hour' +%FT%TZ)
 #   kubectl apply -f statefulset.yaml
 #
-# After that time, a node refuses an empty volume. So lost volumes never turn into an empty store.
+# After the time in that ConfigMap, a node refuses an empty volume. So lost volumes never turn into an empty store.
 apiVersion: v1
 kind: Service
 metadata:
@@ -65,7 +69,7 @@ spec:
                 matchLabels: {app: margay}
       containers:
         - name: margay
-          image: localhost/margay:0.1.3
+          image: localhost/margay:0.2.0
           env:
             - name: NAMESPACE
               valueFrom:
@@ -79,8 +83,11 @@ spec:
             # A volume keeps its number of shards, on whichever host it lands.
             - {name: MARGAY_SHARDS_CORES, value: "anywhere:1"}
             - {name: MARGAY_HTTP_LISTEN, value: "[::]:7480"}
+            - {name: MARGAY_HTTP_TLS, value: open-probes}
             - {name: MARGAY_ETCD_LISTEN, value: "[::]:2379"}
-            - {name: MARGAY_ETCD_OPTIONS, value: --insecure}
+            - {name: MARGAY_SECURITY_CA, value: /tls/ca.crt}
+            - {name: MARGAY_SECURITY_CERT, value: /tls/node.crt}
+            - {name: MARGAY_SECURITY_KEY, value: /tls/node.key}
           ports:
             - {name: nodes, containerPort: 7400}
             - {name: http, containerPort: 7480}
@@ -101,6 +108,10 @@ spec:
             capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: data, mountPath: /data}
+            - {name: tls, mountPath: /tls, readOnly: true}
+      volumes:
+        - name: tls
+          secret: {secretName: margay-tls, defaultMode: 0440}
   volumeClaimTemplates:
     - metadata:
         name: data

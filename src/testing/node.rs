@@ -5,12 +5,14 @@ use super::port::Port;
 use super::process::{self, POLL_INTERVAL, Process, WAIT_TIMEOUT};
 use super::program::Program;
 use margay_client::operator::{self, Deadline};
+use margay_node::config::CERTIFICATE_FILES;
 use margay_types::{GroupId, NodeId};
 use margay_wire::admin::{Formation, Status, StatusRequest};
 use rustix::process::{Signal, getpid};
 use std::ffi::{OsStr, OsString};
 use std::fs;
 use std::io::ErrorKind;
+use std::net::SocketAddr;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Stdio};
@@ -170,10 +172,29 @@ impl Node {
         let listen = format!("listen={}", self.address);
         let mut arguments = vec!["--parent", &parent, "run", "--profile", "laptop"];
         arguments.extend(["--cores", &self.cores, "--set", &listen]);
+        if self.is_plain_beyond_loopback() {
+            arguments.extend(["--set", "security.mode=off"]);
+        }
         arguments.extend(self.settings.iter().flat_map(|it| ["--set", it]));
         let mut arguments: Vec<OsString> = arguments.into_iter().map(OsString::from).collect();
         arguments.extend(["--data".into(), self.data.clone().into()]);
         self.program.command(&self.wrapper, &arguments)
+    }
+
+    /// Returns whether the test has given the node an address beyond loopback, but no certificates. The node would then
+    /// refuse to start with its default `security.mode`.
+    fn is_plain_beyond_loopback(&self) -> bool {
+        let settings = || self.settings.iter().filter_map(|it| it.split_once('='));
+        let addresses = settings().filter(|(key, _)| key.trim().ends_with("listen"));
+        let addresses = addresses.flat_map(|(_, list)| list.split(','));
+        let mut addresses = addresses
+            .chain([self.address.as_str()])
+            .filter_map(|it| it.trim().parse::<SocketAddr>().ok());
+        addresses.any(|it| !it.ip().to_canonical().is_loopback())
+            && !settings().any(|(key, _)| key.trim().starts_with("security."))
+            && !CERTIFICATE_FILES
+                .iter()
+                .any(|it| self.data.join(it).exists())
     }
 
     /// Waits until the node answers requests. Call this after [`spawn`](Self::spawn).

@@ -94,9 +94,18 @@ impl Files {
 }
 
 pub(crate) fn read(path: &Path) -> Result<Vec<u8>, FileError> {
+    read_from(
+        path,
+        File::open(path).map_err(|error| FileError::new(path, error))?,
+    )
+}
+
+/// Reads at most [`FILE_BYTES_MAX`] from `source`. Errors refer to it as `path`.
+pub(crate) fn read_from(path: &Path, source: impl Read) -> Result<Vec<u8>, FileError> {
     let mut bytes = Vec::new();
-    File::open(path)
-        .and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes))
+    source
+        .take(FILE_BYTES_MAX + 1)
+        .read_to_end(&mut bytes)
         .map_err(|error| FileError::new(path, error))?;
     if bytes.len() as u64 > FILE_BYTES_MAX {
         return Err(FileError::new(path, "it is larger than 1 MiB"));
@@ -111,7 +120,7 @@ pub(crate) fn read(path: &Path) -> Result<Vec<u8>, FileError> {
 ///
 /// Missing line breaks are restored. Concatenated files may lack the break between them, and text from an environment
 /// variable may lack all breaks.
-fn normalise_pem(bytes: &[u8]) -> String {
+pub(crate) fn normalise_pem(bytes: &[u8]) -> String {
     let ascii = bytes.iter().filter(|byte| (1..0x80).contains(*byte));
     let text: String = ascii.map(|byte| char::from(*byte)).collect();
     let text = LINE_BREAK_FIXES

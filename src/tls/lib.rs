@@ -19,6 +19,7 @@
 //! Margay's nodes, clients and proxies use this crate. Other programs use it through the feature `tls` of
 //! `margay-client`.
 
+mod bundle;
 mod causes;
 mod certificate;
 mod chain;
@@ -31,6 +32,7 @@ mod keys;
 mod store;
 mod stream;
 
+pub use bundle::Bundle;
 pub use causes::{Failure, PREFIX};
 pub use certificate::{Certificate, NODE_UNIT, common_name, unix_seconds};
 pub use chain::Chain;

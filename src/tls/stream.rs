@@ -111,7 +111,9 @@ impl Stream {
     pub fn receive(&mut self, mut bytes: &[u8], plain: &mut Vec<u8>) -> Result<(), Failure> {
         if !self.has_received && !matches!(bytes, [] | [HANDSHAKE | ALERT, ..]) {
             let text = match bytes.first() {
-                Some(b'M') => "the other side answers in plain text: its `security.mode` is off",
+                Some(b'M') => {
+                    "the other side answers in plain text: it has no certificates, or its `security.mode` is off"
+                }
                 _ => "the other side speaks neither TLS nor the protocol of Margay",
             };
             return Err(Failure(text.to_owned()));

@@ -86,7 +86,8 @@ fn process_1_obeys_sigterm_and_a_verb_that_tidies_up_still_does() {
 fn a_default_node_takes_both_families_or_the_one_that_there_is() {
     let cluster = Cluster::blank(0);
     let run = "$margay format --data $name
-        $margay run --data $name --profile laptop --cores anywhere:1 --set http.listen=0.0.0.0:7480 &
+        $margay run --data $name --profile laptop --cores anywhere:1 --set http.listen=0.0.0.0:7480 \
+            --set security.mode=off &
         soon reach 127.0.0.1 7400; soon reach 127.0.0.1 7480";
     let both = format!(
         "grep -q lo /proc/net/if_inet6 || exit 0

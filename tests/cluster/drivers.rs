@@ -139,6 +139,8 @@ fn a_disk_that_is_too_small_fails_each_check_and_auto_takes_what_fits() {
             "anywhere:2",
             "--set",
             small,
+            "--set",
+            "listen=127.0.0.1:1",
         ]);
         let Some(output) = behind_mount(mount, node.data(), &words) else {
             return;

@@ -355,7 +355,14 @@ fn root_is_warned_in_the_directory_of_a_user_and_the_check_finds_what_it_leaves(
         let mut command = Command::new("env");
         command.args(as_nobody()).arg(env!("CARGO_BIN_EXE_margay"));
         command
-            .args(["check", "config", "--data", &data])
+            .args([
+                "check",
+                "config",
+                "--data",
+                &data,
+                "--set",
+                "listen=127.0.0.1:1",
+            ])
             .output()
             .expect("it was built")
     };

@@ -44,7 +44,15 @@ pub(crate) fn behind_mount(mount: &str, directory: &Path, then: &[&str]) -> Opti
 fn a_file_system_without_direct_io_is_refused_if_that_is_demanded() {
     let directory = directory();
     let data = directory.path().join("n1");
-    let arguments = ["run", "--set", "io.direct=on", "--data", text(&data)];
+    let arguments = [
+        "run",
+        "--set",
+        "io.direct=on",
+        "--set",
+        "listen=127.0.0.1:1",
+        "--data",
+        text(&data),
+    ];
     let mount = r#"mount -t ramfs none "$0" && "$1" format --data "$0/n1""#;
     if let Some(refused) = behind_mount(mount, directory.path(), &arguments) {
         demand(&refused, 3, &["M102", text(&data), "ext4"]);
@@ -58,10 +66,16 @@ fn a_read_only_file_system_is_refused() {
     let new = directory.path().join("n2");
     let mount = "mount --bind \"$0\" \"$0\" && mount -o remount,bind,ro \"$0\"";
     for arguments in [
-        ["format", "--data", text(&new)],
-        ["run", "--data", text(node.data())],
+        &["format", "--data", text(&new)][..],
+        &[
+            "run",
+            "--data",
+            text(node.data()),
+            "--set",
+            "listen=127.0.0.1:1",
+        ],
     ] {
-        if let Some(refused) = behind_mount(mount, directory.path(), &arguments) {
+        if let Some(refused) = behind_mount(mount, directory.path(), arguments) {
             demand(&refused, 3, &["M117", arguments[2], "for writing"]);
         }
     }
@@ -81,6 +95,7 @@ fn a_directory_of_another_user_is_refused() {
         let mut command = Command::new("setpriv");
         command.args(["--reuid", "65534", "--regid", "65534", "--clear-groups"]);
         command.arg(env!("CARGO_BIN_EXE_margay"));
+        command.env("MARGAY_LISTEN", "127.0.0.1:1");
         output(command.args([verb, "--data", text(data)]))
     };
     for mode in [0o755, 0o700] {

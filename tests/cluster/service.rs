@@ -83,6 +83,25 @@ fn a_service_waits_for_its_directory_gets_ready_feeds_the_watchdog_and_stops() {
 }
 
 #[test]
+fn a_service_finds_the_certificates_on_a_disk_that_comes_late() {
+    let cluster = Cluster::blank(0);
+    let manager = Manager::new();
+    let mut node = node_on(&cluster.directory().join("n1"));
+    manager.start(&mut node, Vec::new());
+    manager.hears("STATUS=M136 waiting for a node in");
+    let script = "$0 certs init certs --cluster prod --nodes 127.0.0.1
+        cat certs/127.* certs/ca.crt | $0 certs install --data n1";
+    let mut shell = Command::new("sh");
+    shell.args(["-ec", script, env!("CARGO_BIN_EXE_margay")]);
+    let installed = shell.current_dir(cluster.directory()).output().unwrap();
+    assert!(installed.status.success(), "{installed:?}");
+    node.format();
+    manager.hears("READY=1");
+    let plain = margay(&["status", "-e", &node.address()]).output().unwrap();
+    assert!(format!("{plain:?}").contains("M278"), "{plain:?}");
+}
+
+#[test]
 fn a_service_waits_for_its_address_and_can_be_stopped_meanwhile() {
     let Some(mut words) = name_spaces(&["--net"]) else {
         return;

@@ -116,7 +116,15 @@ fn a_start_with_another_number_of_shards_is_refused_and_changes_nothing() {
     cluster.nodes[1].stop();
     for cores in ["anywhere:1", "anywhere:2", "anywhere:4"] {
         let data = text(cluster.nodes[1].data());
-        let mut run = margay(&["run", "--data", data, "--cores", cores]);
+        let mut run = margay(&[
+            "run",
+            "--data",
+            data,
+            "--cores",
+            cores,
+            "--set",
+            "listen=127.0.0.1:1",
+        ]);
         let ended = run.output().expect("the binary was built");
         let printed = String::from_utf8_lossy(&ended.stderr);
         assert_eq!(ended.status.code(), Some(3), "{printed}");

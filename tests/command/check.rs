@@ -5,6 +5,9 @@ use super::settings::file;
 use super::{margay, margay_with, text};
 use serde_json::Value;
 
+/// Without certificates, a node starts only on such an address.
+const LOOPBACK: &str = "--set=listen=127.0.0.1:1";
+
 /// A file in which four things are wrong: lines 1, 4, 5 and 7.
 const WRONG: &str = "\
 listen = \"everywhere\"\n\
@@ -151,7 +154,7 @@ fn cores_that_a_start_would_refuse_are_found_where_the_node_lives() {
     ] {
         assert!(run.stdout.contains(words), "{words:?} is missing: {run:?}");
     }
-    let start = ["run", "--data", text(&data), "--cores", "4000"];
+    let start = ["run", "--data", text(&data), "--cores", "4000", LOOPBACK];
     margay(&start).fails_with(3, &["M123", "may not use core 4000"]);
 }
 
@@ -169,6 +172,7 @@ fn limits_that_a_start_would_refuse_are_found_where_the_node_lives() {
             text(&data),
             "--cores",
             "anywhere:1",
+            LOOPBACK,
         ];
         let output = std::process::Command::new("sh")
             .args(["-c", &script, env!("CARGO_BIN_EXE_margay")])
@@ -187,8 +191,8 @@ fn a_directory_that_a_start_would_refuse_is_found_where_the_node_lives() {
     let parent = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("it is writable");
     let data = parent.path().join("n1");
     margay(&["format", "--data", text(&data)]).succeeds();
-    let check = ["check", "config", "--data", text(&data)];
-    let start = ["run", "--data", text(&data)];
+    let check = ["check", "config", "--data", text(&data), LOOPBACK];
+    let start = ["run", "--data", text(&data), LOOPBACK];
     let found = |words: &[&str]| {
         let run = margay(&check);
         assert_eq!(run.exit, 10, "{run:?}");
@@ -229,5 +233,5 @@ fn the_cores_that_check_host_proposes_are_accepted_by_a_node() {
     let cores = report["proposed_cores"]["value"].as_str().unwrap();
     let line = format!("\nproposed: --cores {cores}\n");
     assert!(check(&["host"]).stdout.contains(&line), "{report}");
-    check(&["config", "--cores", cores]).succeeds();
+    check(&["config", "--cores", cores, LOOPBACK]).succeeds();
 }

@@ -119,14 +119,20 @@ fn what_people_type_gets_its_true_cause() {
         ("shards.cores = [0, 1]", 10, "as one string"),
         ("security.admin = 'root ops'", 0, "as one name"),
         ("security.admin = 'CN=root'", 0, "without `CN=`"),
-        ("security.ca = '~/ca.crt'", 0, "nothing expands"),
+        ("security.ca = '~/ca.crt'", 10, "nothing expands"),
         ("profile = 'vm'", 10, "--profile"),
         ("election_timeout = '1s'", 10, "config set election_timeout"),
         ("listen = \u{201c}127.0.0.1:1\u{201d}", 10, "curly quotes"),
         ("shards.cores = '8-8'\nsecurity.admin = 'root, ops'", 0, ""),
     ] {
         let (_folder, path) = file(&format!("data = 'nowhere'\n{line}\n"));
-        let run = margay(&["check", "config", "-c", text(&path)]);
+        let run = margay(&[
+            "check",
+            "config",
+            "-c",
+            text(&path),
+            "--set=listen=127.0.0.1:1",
+        ]);
         assert!(
             run.exit == exit && format!("{}{}", run.stdout, run.stderr).contains(words),
             "{run:?}"

@@ -41,6 +41,10 @@ fn the_file_passes_the_check_and_an_open_door_needs_the_word_of_its_operator() {
     let words = "generate config --cluster prod --nodes a,b,c --etcd --gateway --insecure";
     let made = margay(&Vec::from_iter(words.split(' ')));
     let file = save(folder.path(), "margay.toml", made.succeeds());
+    assert!(
+        made.stdout.contains("\nsecurity.mode = \"off\"\n"),
+        "{made:?}"
+    );
     margay(&["check", "config", "-c", &file]).succeeds();
     for (setting, words) in [
         ("etcd.options=none", "add --insecure"),

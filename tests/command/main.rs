@@ -9,6 +9,7 @@ mod dev;
 #[cfg(feature = "etcd")]
 mod etcd;
 mod explain;
+mod exposure;
 mod generate;
 #[cfg(feature = "etcd")]
 mod generate_config;

@@ -209,6 +209,7 @@ fn a_file_that_overrides_the_profile_with_another_value_is_named() {
             text(&profile),
             "-c",
             text(&path),
+            "--set=listen=127.0.0.1:7400",
         ];
         let run = margay(&[&words, options].concat());
         run.succeeds();

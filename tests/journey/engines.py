@@ -51,7 +51,7 @@ def try_podman(archive: Path, name: str, work: Path) -> None:
         margay("ops", f"{nodes} kv watch demo greeting --after 0", "--detach --name watch")
         wait_for("watch", "hello")
         margay("n2", "format", "--rm --volume n2:/data")
-        margay("n2", "", "--detach --name node --volume n2:/data")
+        margay("n2", "", "--detach --name node --volume n2:/data --env MARGAY_SECURITY_MODE=off")
         margay("ops", f"bootstrap --name one --nodes {ADDRESSES['n2']} --timeout 60s")
         print(margay("ops", f"status -e {ADDRESSES['n2']}"))
         for container, code in (("watch", "143"), ("dev", "0"), ("node", "0")):

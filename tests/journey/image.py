@@ -5,6 +5,7 @@ import argparse
 import contextlib
 import json
 import re
+import shlex
 import socket
 import sys
 import tempfile
@@ -19,6 +20,9 @@ from nspawn import ADDRESSES, HOSTS_FILE, NODES, make_hosts, retry, run
 
 RESOLVER = "10.0.0.254"
 COMPOSE = Path(__file__).resolve().parents[2] / "src/package/compose.yaml"
+
+# The host `ops` keeps the authority in its volume, and acts as the administrator.
+ADMINISTRATOR = {"ca": "/data/certs/ca.crt", "cert": "/data/certs/root.crt", "key": "/data/certs/root.key"}
 
 
 def composed(until: str) -> list[str]:
@@ -50,6 +54,8 @@ class Image:
         bundle, user = self.work / f"{self.work.name}-{self.count}", int(self.config["User"].split(":")[0])
         arguments = line.split() if line else self.config["Entrypoint"] + self.config["Cmd"]
         variables = self.config["Env"] + ([] if line else composed(until))
+        if host == "ops":
+            variables += [f"MARGAY_TLS_{name.upper()}={path}" for name, path in ADMINISTRATOR.items()]
         spaces: list[dict[str, str]] = [{"type": kind} for kind in ("pid", "mount", "ipc", "uts")]
         bundle.mkdir()
         (bundle / "config.json").write_text(json.dumps({
@@ -79,16 +85,28 @@ def serve_names() -> None:
         server.sendto(head + asked[12:end] + answer, client)
 
 
-def try_archive(packages: Path, root: Path) -> None:
+def try_archive(packages: Path, root: Path, certs: Path) -> None:
     (root / "etc").mkdir(parents=True)
+    (root / "data").mkdir()
+    run("cp", "-r", certs, root / "data")
+    tls = [f"--tls-{name}={path}" for name, path in ADMINISTRATOR.items()]
     run("tar", "-xf", next(packages.glob("*.tar.gz")), "--strip-components=1", "-C", root)
     (root / "etc/resolv.conf").write_text(f"nameserver {RESOLVER}\nsearch test\n")
     run("ip", "address", "add", f"{RESOLVER}/24", "dev", "br0")
     threading.Thread(target=serve_names, daemon=True).start()
-    demand("lovelace" in run("chroot", root, "/bin/margay", "-e", "n2.test", "kv", "get", "users", "ada"), "no key")
-    run("chroot", root, "/bin/loadgen", *"run -e n1.test --rate 200 --duration 2s --check --out /out".split(),
+    demand("lovelace" in run("chroot", root, "/bin/margay", *"-e n2.test kv get users ada".split(), *tls), "no key")
+    run("chroot", root, "/bin/loadgen", *"run -e n1.test --rate 200 --duration 2s --check --out /out".split(), *tls,
         codes=(0, 11))
     print("archive: both programs run in an empty root, and resolve names by DNS")
+
+
+def install_certificates(image: Image, certs: Path) -> None:
+    """Installs them as the compose file says. Each also has the name that `try_archive` resolves."""
+    run(*image.words("ops", "margay certs init /data/certs --cluster margay --nodes n1,n2,n3"))
+    for host in NODES:
+        run(*image.words("ops", f"margay certs node /data/certs {host} --hosts {host},{host}.test --renew"))
+        install = shlex.join(image.words(host, "margay certs install"))
+        run("sh", "-c", f'cat "$0"/{host}.* "$0"/ca.crt | {install}', certs)
 
 
 def start_nodes(image: Image, stack: contextlib.ExitStack, until: str) -> None:
@@ -104,7 +122,7 @@ def start_nodes(image: Image, stack: contextlib.ExitStack, until: str) -> None:
 
 def await_doors() -> None:
     for host in NODES:
-        retry(lambda: run("ip", "netns", "exec", host, "curl", "--noproxy", "*", "-f", "127.0.0.1:2379/health"))
+        retry(lambda: run("ip", "netns", "exec", host, "curl", "--noproxy", "*", "-f", "127.0.0.1:2379/readyz"))
 
 
 def main() -> None:
@@ -116,6 +134,8 @@ def main() -> None:
         image = Image(packages, Path(folder))
         hosts = Path(folder, "hosts")
         demand("M111" in run(*image.words("n1"), codes=(3,)), "an empty volume is taken without a time for founding")
+        certs = Path(folder, "ops/certs")
+        install_certificates(image, certs)
         hosts.write_text("")
         start_nodes(image, stack, time.strftime("%FT%TZ", time.gmtime(time.time() + 3600)))
         retry(lambda: demand("M199" in Path(folder, "n1.log").read_text(), "it does not say that it waits"))
@@ -129,7 +149,7 @@ def main() -> None:
         logs = "".join(Path(folder, f"{host}.log").read_text() for host in NODES)
         demand("os error 38" not in logs, f"the profile lacks a call: {logs}")
         print("image: three containers without privileges found a cluster, and take a load")
-        try_archive(packages, Path(folder, "empty"))
+        try_archive(packages, Path(folder, "empty"), certs)
         stack.close()
         for host in NODES:
             run("ip", "-n", host, "address", "flush", "dev", "eth0")

@@ -84,7 +84,8 @@ def prove(margay: Path, folder: Path, children: Children) -> None:
     holders, hosts = zip(*map(add_host, (1, 2)))
     for number, address in enumerate(addresses):
         format_node(verb, folder / f"n{number}")
-        children.start(margay, node_words(folder / f"n{number}", address, profile="laptop"), folder / f"n{number}.log")
+        words = node_words(folder / f"n{number}", address, ["security.mode=off"], "laptop")
+        children.start(margay, words, folder / f"n{number}.log")
     eventually("the cluster is formed", lambda: bootstrap(verb, "parts", endpoints))
 
     for generator in start_parts(loadgen, list(hosts), endpoints, folder / "whole"):

@@ -81,7 +81,7 @@ const LAYERS: [Layer; 21] = [
         ],
     ),
     // Nodes of tests are processes: what they can do, the command line says.
-    layer("testing", &["client", "wire", "runtime", "types"]),
+    layer("testing", &["client", "wire", "config", "runtime", "types"]),
     layer(
         "simulation",
         &[

@@ -1,5 +1,5 @@
-//! Creates a certificate authority and issues certificates from it, all in one folder on this host. Also warns of
-//! settings that leave a node unprotected.
+//! Creates a certificate authority and issues certificates from it, all in one folder on this host. Also installs
+//! a node's certificates in its data directory, and warns of settings that leave a node unprotected.
 //!
 //! ```text
 //!   ca.crt                the authority's certificate, which all nodes and clients need
@@ -9,11 +9,12 @@
 
 use crate::terminal::file_failure;
 use margay_engine::codes::{Code, Failure};
-use margay_node::config::Config;
+use margay_node::config::{CERTIFICATE_FILES, Config};
+use margay_tls::Bundle;
 use margay_tls::issue::{Authority, IssueError, IssuedCertificate, valid_for};
-use std::fs::{DirBuilder, Permissions};
+use std::fs::{DirBuilder, Metadata, Permissions};
 use std::io::{self, Write};
-use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tempfile::NamedTempFile;
@@ -23,6 +24,11 @@ pub(crate) const AUTHORITY: &str = "ca";
 
 /// The host names and addresses that are added to every node certificate, so that commands can connect over loopback.
 const LOOPBACK: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
+
+/// The permissions of a certificate's file.
+const PUBLIC_MODE: u32 = 0o644;
+/// The permissions of a key's file.
+const KEY_MODE: u32 = 0o600;
 
 /// A folder of certificates.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -122,28 +128,58 @@ impl CertificateFolder {
         Ok(issued)
     }
 
-    /// Writes the certificate and the key. Both files are complete and synced before either is renamed into place, and
-    /// the key is never readable by other users.
+    /// Writes the certificate and the key.
     fn save(&self, name: &str, issued: &IssuedCertificate) -> Result<(), Failure> {
-        let write = |text: &str, mode: u32| -> io::Result<NamedTempFile> {
-            let mut file = NamedTempFile::new_in(&self.0)?;
-            file.write_all(text.as_bytes())?;
-            file.as_file()
-                .set_permissions(Permissions::from_mode(mode))?;
-            file.as_file().sync_all().map(|()| file)
-        };
-        let save = || -> io::Result<()> {
-            let files = [
-                write(&issued.certificate_pem, 0o644)?,
-                write(&issued.key_pem, 0o600)?,
-            ];
-            for (file, path) in files.into_iter().zip(self.files(name)) {
-                file.persist(path)?;
-            }
-            std::fs::File::open(&self.0)?.sync_all()
-        };
-        save().map_err(|error| write_failure(&self.0, &error))
+        let [certificate, key] = self.files(name);
+        let files = [
+            (certificate, issued.certificate_pem.as_bytes(), PUBLIC_MODE),
+            (key, issued.key_pem.as_bytes(), KEY_MODE),
+        ];
+        write_together(&self.0, &files, None).map_err(|error| write_failure(&self.0, &error))
     }
+}
+
+/// Writes a node's certificates into its data directory, which is created if it is missing. If root does this, the
+/// files get the owner of the directory, so that the service can read its key.
+pub(crate) fn install(data: &Path, bundle: &Bundle) -> io::Result<()> {
+    std::fs::create_dir_all(data)?;
+    let directory = data.metadata()?;
+    let is_for_other_user = rustix::process::geteuid().is_root() && directory.uid() != 0;
+    let [authorities, certificate, key] = CERTIFICATE_FILES.map(|name| data.join(name));
+    let [authorities_pem, certificate_pem, key_pem] = bundle.parts();
+    let files = [
+        (authorities, authorities_pem, PUBLIC_MODE),
+        (certificate, certificate_pem, PUBLIC_MODE),
+        (key, key_pem, KEY_MODE),
+    ];
+    write_together(data, &files, is_for_other_user.then_some(&directory))
+}
+
+/// Writes files in `folder`, each given as its path, its content and its mode. With `owner`, they get the user and the
+/// group of that file.
+///
+/// All files are complete and synced before any is renamed into place, and a key is never readable by other users.
+fn write_together(
+    folder: &Path,
+    files: &[(PathBuf, &[u8], u32)],
+    owner: Option<&Metadata>,
+) -> io::Result<()> {
+    let mut written = Vec::new();
+    for (path, content, mode) in files {
+        let mut file = NamedTempFile::new_in(folder)?;
+        file.write_all(content)?;
+        file.as_file()
+            .set_permissions(Permissions::from_mode(*mode))?;
+        if let Some(owner) = owner {
+            fchown(file.as_file(), Some(owner.uid()), Some(owner.gid()))?;
+        }
+        file.as_file().sync_all()?;
+        written.push((file, path));
+    }
+    for (file, path) in written {
+        file.persist(path)?;
+    }
+    std::fs::File::open(folder)?.sync_all()
 }
 
 /// Returns the cluster name for a node certificate: `given_name` if given, or else the name in the authority's

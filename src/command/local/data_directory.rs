@@ -10,6 +10,7 @@
 //!   <data>/manifest.a  manifest.b   two copies of the node's identity
 //!   <data>/manifest.new             an unfinished copy, left when `margay format` was interrupted
 //!   <data>/nodes.a  nodes.b         two copies of the cluster's node table, if its nodes have ever changed
+//!   <data>/ca.crt  node.crt  node.key   the node's certificates, unless its settings name other files
 //!   <data>/lock                     locked by the process that uses the directory
 //!   <data>/lock.*                   marks the directory as in use, for file systems whose locks are per mount
 //!   <data>/probe                    a temporary file that tests the disk when a server starts
@@ -31,6 +32,7 @@
 //! start, and left unchanged.
 
 use margay_engine::codes::{Code, Failure};
+use margay_node::config::CERTIFICATE_FILES;
 use margay_node::runtime::is_lock_marker;
 use std::fs;
 use std::io::{self, ErrorKind};
@@ -70,8 +72,8 @@ const SEGMENT_EXTENSION: &str = "segment";
 /// The maximum number of file names in a message. Further files are only counted.
 const NAMES_MAX: usize = 5;
 
-/// Creates the directory if it is missing, and checks that it is empty. Lock files, `lost+found` and an unfinished
-/// manifest are ignored.
+/// Creates the directory if it is missing, and checks that it is empty. Lock files, `lost+found`, certificates and an
+/// unfinished manifest are ignored.
 ///
 /// # Errors
 /// Returns `DirectoryNotEmpty` with the names of the files, or the error of the file system.
@@ -83,6 +85,7 @@ pub(crate) fn require_empty(directory: &Path) -> Result<(), Failure> {
         .iter()
         .map(String::as_str)
         .filter(|name| !ignored.contains(name) && !is_lock_marker(name))
+        .filter(|name| !CERTIFICATE_FILES.contains(name))
         .collect();
     if others.is_empty() {
         return Ok(());
@@ -178,6 +181,7 @@ pub(super) fn is_expected_entry(name: &str) -> bool {
     let is_log = |id: &str| !id.is_empty() && id.bytes().all(|byte| byte.is_ascii_digit());
     MANIFEST_FILES.contains(&name)
         || NODES_FILES.contains(&name)
+        || CERTIFICATE_FILES.contains(&name)
         || name == UNFINISHED_FILE
         || name == LOCK_FILE
         || name == PROBE_FILE

@@ -6,6 +6,7 @@ pub(crate) mod capacity;
 pub(crate) mod certificates;
 pub(crate) mod data_directory;
 pub(crate) mod door;
+pub(crate) mod exposure;
 pub(crate) mod first_opening;
 pub(crate) mod heartbeat;
 pub(crate) mod identity;

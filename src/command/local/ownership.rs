@@ -4,6 +4,7 @@
 use super::data_directory::{LOST_AND_FOUND, io_failure, is_expected_entry};
 use crate::terminal::shell_word::quoted;
 use margay_engine::codes::{Code, Failure};
+use margay_node::config::CERTIFICATE_FILES;
 use rustix::fs::{Access, AtFlags, CWD, accessat};
 use rustix::io::Errno;
 use std::fs;
@@ -29,7 +30,10 @@ pub(crate) fn warning(data: &Path) -> Option<(Code, String)> {
 /// # Errors
 /// Fails with the first path to which access is denied.
 pub(crate) fn require_access(data: &Path) -> Result<(), Failure> {
-    let should_check = |name: &str| is_expected_entry(name) && name != LOST_AND_FOUND;
+    // The node only reads its certificates, so they may be read-only.
+    let should_check = |name: &str| {
+        is_expected_entry(name) && name != LOST_AND_FOUND && !CERTIFICATE_FILES.contains(&name)
+    };
     for path in check_entries(data, should_check)? {
         if path.is_dir() {
             check_entries(&path, |name| {

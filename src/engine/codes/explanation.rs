@@ -201,6 +201,7 @@ impl Code {
             Self::CertificatesKept => &security::CERTIFICATES_KEPT,
             Self::CertificatesRead => &security::CERTIFICATES_READ,
             Self::CertificateNotMade => &security::CERTIFICATE_NOT_MADE,
+            Self::NodeExposed => &configuration::NODE_EXPOSED,
             Self::Unprotected => &security::UNPROTECTED,
             Self::AccessDenied => &security::ACCESS_DENIED,
             Self::TlsRefused => &security::TLS_REFUSED,

@@ -49,7 +49,9 @@ pub use io::{DirectIo, Driver};
 pub use layers::{Layers, ProfileOverride};
 pub use problem::{Problem, Problems, Subject};
 pub use profile::Profile;
-pub use security::{HttpTls, MODE_WARNING, SecurityConfig, SecurityMode};
+pub use security::{
+    CERTIFICATE_FILES, DEFAULT_ADMINISTRATOR, HttpTls, SecurityConfig, SecurityMode,
+};
 pub use services::{FoundingConfig, ProxyConfig, ServicesConfig};
 pub use setting::{Range, Restart, SETTINGS, Setting};
 pub use source::Source;
@@ -97,11 +99,11 @@ pub struct Config {
     pub memory_limit_bytes: Option<u64>,
     /// `election.least_ms`: the minimum election timeout of this node.
     pub election_timeout_min_ms: u64,
-    /// `security.*`: the TLS settings. `None` if `security.mode` is `off`.
+    /// `security.*`: the TLS settings. `None` if the node uses no TLS.
     pub security: Option<SecurityConfig>,
-    /// Whether the user has set `security.cert`, but has left `security.mode` at its default. The node then runs
-    /// without TLS, probably by mistake.
-    pub lacks_security_mode: bool,
+    /// The key and the address of a `listen` setting that would let strangers in: the address is not loopback, the node
+    /// has no certificates, and `security.mode` is not `off`. Such a node must not start.
+    pub unprotected: Option<(&'static str, SocketAddr)>,
     /// `cluster.*`, `etcd.*` and `gateway.*`: the settings for creating a new cluster, and for the etcd and JSON
     /// proxies.
     pub services: ServicesConfig,
@@ -190,12 +192,8 @@ impl Config {
         let listen = layers.value(&setting::LISTEN, value::address, problems);
         let http_listen = layers.value(&setting::HTTP_LISTEN, value::optional_address, problems);
         let services = ServicesConfig::read(layers, problems);
-        problems.extend(port_conflict(
-            layers,
-            listen,
-            http_listen.flatten(),
-            &services,
-        ));
+        let addresses = listen_addresses(listen, http_listen.flatten(), &services);
+        problems.extend(port_conflict(layers, &addresses));
         let cores = layers.value(&setting::CORES, Cores::parse, problems);
         let poll_us = layers.value(&setting::POLL, value::number, problems);
         let iops = layers.value(&setting::DISK_IOPS, value::iops, problems);
@@ -211,11 +209,15 @@ impl Config {
         let reserves = layers.value(&setting::RESERVE_CHECKPOINTS, value::boolean, problems);
         let memory_limit_bytes = layers.value(&setting::MEMORY_LIMIT, value::memory, problems);
         let timeout_ms = layers.value(&setting::ELECTION_TIMEOUT_MIN, value::number, problems);
-        let security = SecurityConfig::read(layers, problems);
+        let security = SecurityConfig::read(layers, data.as_deref(), problems);
+        let unprotected = addresses
+            .into_iter()
+            .find(|(_, it)| !it.ip().to_canonical().is_loopback())
+            .filter(|_| security.is_none() && !security::is_turned_off(layers));
         let refuses_other_hosts =
             layers.value(&setting::HTTP_HOSTS, security::parse_local_only, problems);
         Some(Self {
-            lacks_security_mode: security::has_cert_without_mode(layers),
+            unprotected,
             security,
             services,
             memory_limit_bytes: memory_limit_bytes?,
@@ -252,14 +254,13 @@ fn tuning(layers: &Layers) -> Vec<(String, String)> {
         .collect()
 }
 
-/// Returns a problem if two of the node's listening addresses conflict. The problem is attributed to the later setting,
-/// in the order `listen`, `http.listen`, `etcd.listen`, `gateway.listen`.
-fn port_conflict(
-    layers: &Layers,
+/// Returns all addresses on which the node and its proxies listen, each with the key of its setting. The order is
+/// `listen`, `http.listen`, `etcd.listen`, `gateway.listen`.
+fn listen_addresses(
     listen: Option<SocketAddr>,
     http: Option<SocketAddr>,
     services: &ServicesConfig,
-) -> Option<Problem> {
+) -> Vec<(&'static str, SocketAddr)> {
     let node_addresses = [
         (setting::LISTEN.key, listen),
         (setting::HTTP_LISTEN.key, http),
@@ -270,7 +271,11 @@ fn port_conflict(
     let proxy_addresses = services
         .proxies()
         .flat_map(|(key, door)| door.listen.iter().map(move |it| (key, *it)));
-    let all: Vec<(&str, SocketAddr)> = node_addresses.chain(proxy_addresses).collect();
+    node_addresses.chain(proxy_addresses).collect()
+}
+
+/// Returns a problem if two of the listening addresses in `all` conflict. The problem is attributed to the later one.
+fn port_conflict(layers: &Layers, all: &[(&str, SocketAddr)]) -> Option<Problem> {
     let in_conflict = |one: SocketAddr, other: SocketAddr| {
         let has_wildcard = one.ip().is_unspecified() || other.ip().is_unspecified();
         one.port() == other.port() && (has_wildcard || one.ip() == other.ip())

@@ -1,13 +1,30 @@
-//! Parses the TLS settings of a node. They are read together because they depend on each other. If `security.mode` is
-//! not `off`, four more settings are required: `security.ca`, `security.cert`, `security.key` and `security.admin`.
+//! Parses the TLS settings of a node. They are read together because they depend on each other.
+//!
+//! A node that has certificates must not serve plain text because one more setting was forgotten. So with the default
+//! `security.mode = auto`, any certificate file turns TLS on, whether a setting names it or it lies in the data
+//! directory. If another of the three files is then missing, the node fails when it reads them.
 
 use super::layers::Layers;
 use super::problem::{Problem, Subject};
 use super::setting::{self, Setting};
-use super::source::Source;
 use margay_engine::codes::Code;
 use margay_tls::Files;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+
+/// The names of a node's authorities, certificate and key in its data directory. Each file is used unless its setting
+/// names another one.
+pub const CERTIFICATE_FILES: [&str; 3] = ["ca.crt", "node.crt", "node.key"];
+
+/// The default of `security.admin`.
+pub const DEFAULT_ADMINISTRATOR: &str = "root";
+
+/// The value of the setting `security.mode`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ModeSetting {
+    Auto,
+    Off,
+    On(SecurityMode),
+}
 
 /// How a node with TLS treats connections that do not use TLS.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,7 +73,7 @@ impl HttpTls {
     }
 }
 
-/// The TLS settings of a node whose `security.mode` is not `off`.
+/// The TLS settings of a node that uses TLS.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct SecurityConfig {
@@ -91,67 +108,69 @@ impl SecurityConfig {
         ]
     }
 
-    /// Parses the TLS settings, and adds errors to `problems`. Returns `None` if the mode is `off`, or if a required
-    /// setting has no valid value.
-    ///
-    /// A required setting counts as missing if it is `none`, or has nothing but commas and spaces.
-    pub(super) fn read(layers: &Layers, problems: &mut Vec<Problem>) -> Option<Self> {
+    /// Parses the TLS settings, and adds errors to `problems`. `data` is the node's data directory. Returns `None` if
+    /// the node uses no TLS, or if a setting has no valid value.
+    pub(super) fn read(
+        layers: &Layers,
+        data: Option<&Path>,
+        problems: &mut Vec<Problem>,
+    ) -> Option<Self> {
         let mode = layers.value(&setting::SECURITY_MODE, mode, problems);
         let http = layers.value(&setting::HTTP_TLS, http, problems);
-        if mode == Some(None) && http == Some(HttpTls::Server) {
-            problems.push(missing_value(
-                &setting::SECURITY_MODE,
-                "`http.tls` needs the certificate of the node",
-            ));
-        }
-        let mode = mode.flatten();
-        let mut read_required = |setting: &Setting| {
-            let text = layers.value(setting, |_, text| Ok(text.trim().to_owned()), problems)?;
-            let is_given = text != setting::NONE && text.contains(|it| !", ".contains(it));
-            if let Some(mode) = mode.filter(|_| !is_given) {
-                let reason = format!("`security.mode` is {}", mode.name());
-                problems.push(missing_value(setting, &reason));
+        let [authorities, certificate, key, admin_names] = [
+            &setting::SECURITY_CA,
+            &setting::SECURITY_CERT,
+            &setting::SECURITY_KEY,
+            &setting::SECURITY_ADMIN,
+        ]
+        .map(|it| layers.value(it, optional_text, problems).flatten());
+        let in_directory = data.map(|data| CERTIFICATE_FILES.map(|name| data.join(name)));
+        let has_files = authorities.is_some()
+            || certificate.is_some()
+            || key.is_some()
+            || (in_directory.iter().flatten()).any(|it| it.symlink_metadata().is_ok());
+        let needs_files = http == Some(HttpTls::Server);
+        let mode = match mode? {
+            ModeSetting::On(mode) => mode,
+            ModeSetting::Auto if has_files || needs_files => SecurityMode::Required,
+            ModeSetting::Auto | ModeSetting::Off => {
+                let reason = "`http.tls` needs the certificate of the node";
+                problems
+                    .extend(needs_files.then(|| missing_value(&setting::SECURITY_MODE, reason)));
+                return None;
             }
-            is_given.then_some(text)
         };
-        let (authorities, certificate) = (
-            read_required(&setting::SECURITY_CA),
-            read_required(&setting::SECURITY_CERT),
-        );
-        let (key, admin_names) = (
-            read_required(&setting::SECURITY_KEY),
-            read_required(&setting::SECURITY_ADMIN),
-        );
-        let admin_names = admin_names?;
+        let Some(admin_names) = admin_names else {
+            problems.push(missing_value(&setting::SECURITY_ADMIN, "the node uses TLS"));
+            return None;
+        };
         let admin_names = admin_names
             .split(',')
             .map(str::trim)
             .filter(|it| !it.is_empty());
+        let [own_authorities, own_certificate, own_key] = in_directory?;
         Some(Self {
-            mode: mode?,
-            authorities: authorities?.into(),
-            certificate: certificate?.into(),
-            key: key?.into(),
+            mode,
+            authorities: authorities.map_or(own_authorities, PathBuf::from),
+            certificate: certificate.map_or(own_certificate, PathBuf::from),
+            key: key.map_or(own_key, PathBuf::from),
             administrators: admin_names.map(str::to_owned).collect(),
             http: http?,
         })
     }
 }
 
-/// The warning for a node that has a certificate, but whose `security.mode` is not set.
-pub const MODE_WARNING: &str = "`security.cert` is set and `security.mode` is not, so whoever reaches the port can do \
-                              everything: set it to required or mixed, or write out off";
+/// Returns whether the operator has turned TLS off, and so accepts plain text from other hosts.
+pub(super) fn is_turned_off(layers: &Layers) -> bool {
+    let setting = &setting::SECURITY_MODE;
+    (layers.get(setting.key)).is_some_and(|(text, _)| mode(setting, text) == Ok(ModeSetting::Off))
+}
 
-/// Returns whether `security.cert` is set, while `security.mode` has only its default value.
-pub(super) fn has_cert_without_mode(layers: &Layers) -> bool {
-    let is_default = |it: &Setting| {
-        layers
-            .get(it.key)
-            .is_none_or(|(_, source)| *source == Source::Default)
-    };
-    let certificate = layers.get(setting::SECURITY_CERT.key);
-    is_default(&setting::SECURITY_MODE)
-        && certificate.is_some_and(|(path, _)| path.trim() != setting::NONE)
+/// Parses an optional path or list. It counts as unset if it is `none`, or has nothing but commas and spaces.
+fn optional_text(_: &Setting, text: &str) -> Result<Option<String>, String> {
+    let text = text.trim();
+    let is_given = text != setting::NONE && text.contains(|it| !", ".contains(it));
+    Ok(is_given.then(|| text.to_owned()))
 }
 
 /// Returns the problem for a setting that is not set, although another setting requires it.
@@ -161,13 +180,14 @@ pub(super) fn missing_value(setting: &Setting, reason: &str) -> Problem {
         .remedy(format!("set it: {}", setting.unit))
 }
 
-/// Parses `security.mode`. Returns `Ok(None)` for `off`.
-fn mode(_: &Setting, text: &str) -> Result<Option<SecurityMode>, String> {
+/// Parses `security.mode`.
+fn mode(_: &Setting, text: &str) -> Result<ModeSetting, String> {
     match text.trim() {
-        "off" => Ok(None),
-        "mixed" => Ok(Some(SecurityMode::Mixed)),
-        "required" => Ok(Some(SecurityMode::Required)),
-        _ => Err("it must be off, mixed or required".to_owned()),
+        "auto" => Ok(ModeSetting::Auto),
+        "off" => Ok(ModeSetting::Off),
+        "mixed" => Ok(ModeSetting::On(SecurityMode::Mixed)),
+        "required" => Ok(ModeSetting::On(SecurityMode::Required)),
+        _ => Err("it must be auto, off, mixed or required".to_owned()),
     }
 }
 

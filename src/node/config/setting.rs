@@ -4,6 +4,7 @@
 //! The descriptions are shown to operators, and use the terms of the manual. A *shard* is one of the node's per-core
 //! threads. The *door* is the proxy for etcd's API. To *found* a cluster is to create it.
 
+use super::security::DEFAULT_ADMINISTRATOR;
 use std::fmt;
 
 /// The units of sizes, largest first.
@@ -293,11 +294,12 @@ pub(super) const NONE: &str = "none";
 
 pub(super) const SECURITY_MODE: Setting = Setting {
     key: "security.mode",
-    default: Some("off"),
+    default: Some("auto"),
     range: None,
-    unit: "off, mixed or required",
-    description: "whether connections need TLS and a certificate; mixed takes both kinds, for the time in which a \
-                  cluster changes; a connection without TLS may do everything",
+    unit: "auto, off, mixed or required",
+    description: "whether connections need TLS and a certificate; auto is required if the node has certificates, and \
+                  otherwise starts only on loopback; mixed takes both kinds, for the time in which a cluster changes; \
+                  a connection without TLS may do everything",
     restart: Restart::Needed,
 };
 
@@ -306,8 +308,8 @@ pub(super) const SECURITY_CA: Setting = Setting {
     default: Some(NONE),
     range: None,
     unit: "file",
-    description: "the authorities whose certificates the node accepts, in PEM; the three files are read again when \
-                  they change, and on SIGHUP",
+    description: "the authorities whose certificates the node accepts, in PEM; with none, ca.crt in the data \
+                  directory; the three files are read again when they change, and on SIGHUP",
     restart: Restart::Needed,
 };
 
@@ -317,7 +319,7 @@ pub(super) const SECURITY_CERT: Setting = Setting {
     range: None,
     unit: "file",
     description: "the certificate of the node, and those between it and an authority; it names the cluster, and the \
-                  host by which the cluster knows the node",
+                  host by which the cluster knows the node; with none, node.crt in the data directory",
     restart: Restart::Needed,
 };
 
@@ -326,13 +328,14 @@ pub(super) const SECURITY_KEY: Setting = Setting {
     default: Some(NONE),
     range: None,
     unit: "file",
-    description: "the key of that certificate; whoever reads it can do everything in the cluster",
+    description: "the key of that certificate; whoever reads it can do everything in the cluster; with none, node.key \
+                  in the data directory",
     restart: Restart::Needed,
 };
 
 pub(super) const SECURITY_ADMIN: Setting = Setting {
     key: "security.admin",
-    default: Some(NONE),
+    default: Some(DEFAULT_ADMINISTRATOR),
     range: None,
     unit: "names, with commas",
     description: "the principals that may do everything at this node, whatever is granted, and also without a quorum; \

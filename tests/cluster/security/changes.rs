@@ -227,6 +227,36 @@ fn a_recovery_does_not_take_a_node_for_lost_whose_tls_is_wrong() {
 }
 
 #[test]
+fn certificates_in_the_settings_require_tls_without_a_mode() {
+    let mut cluster = Cluster::blank(0);
+    let certs = Certs::new(&cluster, "certs");
+    certs.make("client root");
+    let mut node = cluster.stranger("n1");
+    for (key, file) in ["ca", "cert", "key"].iter().zip(certs.files("node")) {
+        node.add_setting(&format!("security.{key}={file}"));
+    }
+    node.spawn();
+    demand_printed(&node, &["listening"]);
+    let address = node.address();
+    let plain = margay(&[
+        "bootstrap",
+        "--name",
+        "mine",
+        "--nodes",
+        &address,
+        "--timeout",
+        "2s",
+    ])
+    .output()
+    .unwrap();
+    assert!(!plain.status.success(), "{plain:?}");
+    demand_printed(&node, &["M278", "the node requires TLS"]);
+    cluster.nodes.push(node);
+    let bootstrap = format!("bootstrap --name prod --nodes {address}");
+    certs.exits(&cluster, ("root", &bootstrap), 0);
+}
+
+#[test]
 fn slips_with_certificates_are_refused_or_told() {
     let cluster = Cluster::blank(0);
     let certs = Certs::new(&cluster, "certs");
@@ -247,7 +277,9 @@ fn slips_with_certificates_are_refused_or_told() {
             "--hosts 127.0.0.1",
         ),
         (
-            format!("check config --data {folder} --set security.cert={cert}"),
+            format!(
+                "check config --data {folder} --set security.cert={cert} --set security.mode=off"
+            ),
             "has no effect",
         ),
         (

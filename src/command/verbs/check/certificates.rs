@@ -1,16 +1,15 @@
 //! Checks the TLS certificates of a node for `margay check config`.
 
-use crate::local::identity;
+use crate::local::{exposure, identity};
 use margay_engine::codes::Code;
-use margay_node::config::{Config, Layers, MODE_WARNING, Problem, Subject};
+use margay_node::config::{Config, Layers, Problem, Subject};
 
 use margay_node::runtime::security::missing_host_warning;
 use margay_tls::{Credentials, Usage};
 
 /// Returns the problems with the node's certificates:
 ///
-/// * For a node without TLS, there is a problem only if `security.cert` is set and `security.mode` was left at its
-///   default.
+/// * For a node without TLS, there is a problem only if it would refuse to start on its addresses.
 /// * If the node would refuse its certificate, key or CA file at startup, that file is the only reported problem.
 /// * Otherwise, reports if the certificate is not valid for the node's address, and if it expires soon.
 pub(super) fn problems(config: &Config, layers: &Layers) -> Vec<Problem> {
@@ -24,23 +23,26 @@ pub(super) fn problems(config: &Config, layers: &Layers) -> Vec<Problem> {
         remedy: None,
     };
     let Some(security) = &config.security else {
-        let missing_mode = || problem("security.mode", Code::Unprotected, MODE_WARNING.to_owned());
-        return config
-            .lacks_security_mode
-            .then(missing_mode)
-            .into_iter()
-            .collect();
+        let refusal = exposure::require_protected(config).err();
+        let refusal = refusal.filter(|it| it.code() == Code::NodeExposed);
+        return Vec::from_iter(refusal.zip(config.unprotected).map(|(refusal, (key, _))| {
+            Problem {
+                remedy: Some(Vec::from_iter(refusal.remedies()).join(" ")),
+                ..problem(key, refusal.code(), "it has no certificates".to_owned())
+            }
+        }));
     };
     let paths @ [(cert_setting, _), ..] = security.paths();
     let credentials = match Credentials::read(&security.files(), Usage::Node) {
         Ok(credentials) => credentials,
         Err(error) => {
             let key = paths.iter().find(|(_, path)| **path == error.path);
-            return vec![problem(
-                key.map_or(cert_setting, |it| it.0),
-                Code::CertificateUnfit,
-                error.reason,
-            )];
+            let key = key.map_or(cert_setting, |it| it.0);
+            // The setting does not name a file that is taken from the data directory.
+            return vec![Problem {
+                value: Some(error.path.display().to_string()),
+                ..problem(key, Code::CertificateUnfit, error.reason.clone())
+            }];
         }
     };
     let listen = Some(config.listen).filter(|it| !it.ip().is_unspecified());

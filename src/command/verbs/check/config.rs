@@ -16,8 +16,8 @@ use crate::local::capacity::ShardPlan;
 use crate::local::certificates::warnings;
 use crate::local::data_directory::{has_manifest, require_formatted};
 use crate::local::identity::{self, fixed_shard_count};
-use crate::local::ownership;
 use crate::local::settings::{self, SettingOptions};
+use crate::local::{exposure, ownership};
 use crate::terminal::{Console, Globals, table};
 use crate::verbs::run::{cluster_name, services::Services};
 use clap::Args;
@@ -87,7 +87,10 @@ impl CheckConfig {
             .as_ref()
             .ok()
             .and_then(|it| cluster_name::warning(&it.data, cluster_name::configured(&layers)));
+        // If the node is certain to refuse its addresses, that is among the problems.
+        let doubtful = parsed.iter().filter(|it| !exposure::is_certain(it));
         for (code, text) in settings::warnings(&layers)
+            .chain(doubtful.filter_map(exposure::warning))
             .chain(owner_warning)
             .chain(name)
             .chain(

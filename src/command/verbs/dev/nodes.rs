@@ -215,6 +215,10 @@ fn run_arguments(spec: &DevNodeSpec) -> Vec<String> {
     if let Some(http) = spec.http.map(|it| listen_address(it, spec.listen)) {
         arguments.extend(["--set".to_owned(), format!("http.listen={http}")]);
     }
+    // With `--listen`, the user has agreed to open the nodes. The settings of `--tls` come later, and override this.
+    if spec.listen.is_some() {
+        arguments.extend(["--set", "security.mode=off"].map(str::to_owned));
+    }
     for setting in &spec.settings {
         arguments.extend(["--set".to_owned(), setting.clone()]);
     }

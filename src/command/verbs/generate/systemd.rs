@@ -8,6 +8,7 @@ use super::unit::{
     Account, INSTALL_SECTION, UNPRIVILEGED_PORT_MIN, mounts, sandbox, unit_name, with_link_targets,
 };
 use super::unit_word::{self, absolute, argument, word};
+use crate::local::exposure;
 use crate::local::settings::{self, SettingOptions};
 use crate::terminal::shell_word::quoted;
 use crate::terminal::{Console, Globals};
@@ -107,7 +108,9 @@ impl Systemd {
                 .remedy("write the whole path"));
         }
         drop(paths);
-        for (code, text) in settings::warnings(&layers) {
+        for (code, text) in
+            settings::warnings(&layers).chain(exposure::warning(&config).filter(|_| !self.tune))
+        {
             console.warn(&format!("{code} {text}"));
         }
         let profile_files = layers.profile().into_iter().flat_map(Profile::files);

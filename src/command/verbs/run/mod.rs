@@ -32,7 +32,7 @@ use crate::local::identity::{self, fixed_shard_count};
 use crate::local::placement::contention_warning;
 use crate::local::settings::{self, SettingOptions};
 use crate::local::startup_wait::StartupTimeouts;
-use crate::local::{certificates, logging, ownership, runtime_failure};
+use crate::local::{certificates, exposure, logging, ownership, runtime_failure};
 use crate::terminal::{Console, Globals, Outcome, file_failure, version};
 use clap::Args;
 use margay_client::tls::{self, FileError, Tls};
@@ -92,20 +92,20 @@ impl Run {
         // Block the signals first, so that a signal right after the start also stops the node in an orderly way.
         let signals = Signals::block_for_node().map_err(runtime_failure)?;
         let layers = self.settings.layers(globals);
-        let mut config = settings::resolve(console, &layers)?;
+        let data = settings::resolve(console, &layers)?.data;
         let _log_guard = logging::start(globals)?;
         let setting_line = |it: &Setting| Some(format!("{} = {}\n", it.key, layers.get(it.key)?.0));
         diagnosis::record_settings(SETTINGS.into_iter().filter_map(setting_line).collect());
+        let timeouts = StartupTimeouts::new(globals);
+        if timeouts.wait_for_directory(&data, &signals)?.is_break() {
+            return Ok(Exit::Done);
+        }
+        // Parse the settings again, because a disk that was mounted meanwhile may hold the node's certificates.
+        let mut config = Config::new(&layers)?;
+        exposure::require_protected(&config)?;
         let services = Services::plan(&config)?;
         config.memory_limit_bytes = services.node_memory_bytes();
         services.format_if_new()?;
-        let timeouts = StartupTimeouts::new(globals);
-        if timeouts
-            .wait_for_directory(&config.data, &signals)?
-            .is_break()
-        {
-            return Ok(Exit::Done);
-        }
         services.check_certificates_at_start()?;
         let cores = HostCores::detect();
         let mut prepared = PreparedNode::prepare(console, config, &cores, signals)?;
@@ -147,7 +147,6 @@ impl Run {
             prepared.node.cluster.is_zero(),
             prepared.signals,
         )?;
-        let data = prepared.config.data.clone();
         exit_outcome(
             serve(PreparedNode {
                 signals,

@@ -85,10 +85,28 @@ pub(super) const PROFILE_OVERRIDDEN: Explanation = Explanation {
     concerns: &["--profile", "--config", "margay config show"],
 };
 
+pub(super) const NODE_EXPOSED: Explanation = Explanation {
+    meaning: "The node has no certificates, and one of `listen`, `http.listen`, `etcd.listen` and `gateway.listen` is \
+              not a loopback address. The default of `listen` takes all addresses of the host.",
+    danger: "Without TLS, whoever reaches the node could read, change and delete everything.",
+    done: "The node did not start. Nothing was changed.",
+    remedy: "For a new cluster, make certificates with `margay certs init`, and give each node its own with `margay \
+             certs install`. For a cluster on one host, listen on 127.0.0.1. For a cluster that runs without TLS, or \
+             a network with only trusted hosts, set `security.mode` to off.",
+    avoid: "Do not give certificates to only one member of a cluster without TLS: it could not talk to the others. \
+            The chapter on security of the manual has the steps for a running cluster.",
+    concerns: &[
+        "security.mode",
+        "listen",
+        "margay certs init",
+        "margay certs install",
+    ],
+};
+
 pub(super) const VALUE_MISSING: Explanation = Explanation {
     meaning: "A required setting is not set. `data`, the directory of the node, is always required. Other settings \
-              depend on each other: unless `security.mode` is off, the node needs `security.ca`, `security.cert`, \
-              `security.key` and `security.admin`. The message names what is missing.",
+              depend on each other: for example, `cluster.nodes` needs `cluster.name`, and a node with TLS needs a \
+              name in `security.admin`. The message names what is missing.",
     danger: "None. The node does not start. A default directory would sooner or later be the wrong one.",
     done: "Margay changed nothing.",
     remedy: "Set what the message names. For the directory, use --data, MARGAY_DATA, or `data` in the file. `margay \

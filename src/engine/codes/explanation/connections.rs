@@ -12,7 +12,7 @@ pub(super) const STRANGER_CONNECTED: Explanation = Explanation {
     done: "The node closed the connection and ignored what it sent.",
     remedy: "The line has the address of the other side. For health checks, use `margay status`, or connect without \
              sending anything.",
-    avoid: "Do not open the port to a network that you do not trust, unless `security.mode` is `required`.",
+    avoid: "Do not open the port to a network that you do not trust, unless the node requires TLS.",
     concerns: &["listen", "M403"],
 };
 

@@ -90,7 +90,7 @@ pub(super) const OPERATOR_COMMAND: Explanation = Explanation {
     meaning: "An operator asked this node for a change. The line has the address of the connection, the request and \
               its outcome. One command may send several requests, to several nodes. Read-only requests and dry runs \
               are not logged.",
-    danger: "Unless `security.mode` is `required`, whoever reaches the port of a node can give such commands.",
+    danger: "Unless the nodes require TLS, whoever reaches the port of a node can give such commands.",
     done: "The node answered as the line says.",
     remedy: "If nobody should have done that, find the host of the address, and close the port to it.",
     avoid: "Do not take the address for a person: behind a proxy or a forwarded port it is that of the proxy.",

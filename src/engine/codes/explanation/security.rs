@@ -101,7 +101,7 @@ pub(super) const UNPROTECTED: Explanation = Explanation {
               read its key. Or a door or a gateway gives its rights to all certificates of the cluster. Or \
               `security.cert` is set but has no effect, because `security.mode` is off.",
     danger: "Whoever reaches the port can read, change and delete everything, whatever roles are granted.",
-    done: "Margay only warns. Running without TLS is the default, and suits a network that has only trusted hosts.",
+    done: "Margay only warns. A node takes plain text from other hosts only if `security.mode` is off or mixed.",
     remedy: "Give the nodes certificates, and set `security.mode` to mixed and then to required, node by node. The \
              chapter on security of the manual has the steps. Give a door or a gateway `--caller-roles`.",
     avoid: "Do not stay at mixed: it keeps nobody out.",

@@ -5,7 +5,6 @@
 //! operators). The engine has no access to certificates, so the adapter reports the node's TLS state to the node's
 //! first shard.
 
-use crate::config::MODE_WARNING;
 use crate::runtime::clock::BootClock;
 use crate::runtime::cold::disk::RingDisk;
 use crate::runtime::core_trait::{Core, Identity, PeerHello};
@@ -62,8 +61,6 @@ pub struct ShardCore {
     /// The node's TLS state. `None` if TLS is off, or if this is not the first shard.
     security: Option<Arc<Security>>,
     ticks: u64,
-    /// Whether the node has a certificate but no `security.mode` setting. Only set on the first shard.
-    lacks_security_mode: bool,
     /// Whether the node's certificate named another cluster at the last check. A warning is logged only when this flag
     /// changes to `true`.
     has_foreign_certificate: bool,
@@ -79,7 +76,6 @@ impl ShardCore {
             failure: None,
             security: None,
             ticks: 0,
-            lacks_security_mode: false,
             has_foreign_certificate: false,
         }
     }
@@ -92,25 +88,12 @@ impl ShardCore {
         self
     }
 
-    /// Records whether the node runs without TLS because it has a certificate but no `security.mode` setting. The first
-    /// shard reports this problem to `margay health`. Call this function before `with_security`, which passes the
-    /// problem on to the shard.
-    pub fn with_missing_security_mode(mut self, is_lacking: bool) -> Self {
-        self.lacks_security_mode = is_lacking && self.facts.shard == ShardId::FIRST;
-        self
-    }
-
     /// Passes the current TLS state and any certificate problems to the shard.
     fn report_security(&mut self) {
         let Some(security) = &self.security else {
             let mut report = SecurityReport::default();
             "off".clone_into(&mut report.mode);
-            let problem = self
-                .lacks_security_mode
-                .then(|| (Code::Unprotected, MODE_WARNING.to_owned()));
-            return self
-                .shard
-                .on_security(report, problem.into_iter().collect());
+            return self.shard.on_security(report, Vec::new());
         };
         let address = self.shard.known_address();
         if let Some(address) = address {

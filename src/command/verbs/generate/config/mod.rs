@@ -91,6 +91,9 @@ impl ConfigFile {
         draft
             .settings
             .extend(self.no_create.then(|| ("etcd.create", false.into())));
+        draft
+            .settings
+            .extend(self.insecure.then(|| ("security.mode", "off".into())));
         #[cfg(feature = "etcd")]
         self.from.add_to(&mut draft, console)?;
         draft.name = globals.cluster.clone().or(draft.name);

@@ -1,19 +1,25 @@
-//! `margay certs`: creates a certificate authority, issues certificates for nodes and clients, and checks client
-//! certificates that were issued elsewhere.
+//! `margay certs`: creates a certificate authority, issues certificates for nodes and clients, installs those of a
+//! node, and checks client certificates that were issued elsewhere.
 //!
 //! The help texts use three terms of Margay. A *principal* is the name under which a client is granted access. A *door*
 //! is a proxy that serves the etcd API, and a *gateway* is a proxy that serves JSON.
+
+mod install;
 
 use crate::local::certificates::{AUTHORITY, CertificateFolder, Holder, days};
 use crate::terminal::shell_word::quoted;
 use crate::terminal::{Console, Globals, Outcome, file_failure};
 use clap::{Args, Subcommand, value_parser};
 use margay_engine::codes::{Code, Exit, Failure, program};
+use margay_node::config::DEFAULT_ADMINISTRATOR;
 use margay_tls::issue::{Authority, IssuedCertificate};
 use margay_tls::{Credentials, Files, Usage, client_fault};
 use serde::Serialize;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf, absolute};
+
+/// How many days the certificate of a node or a client is valid by default.
+const CERTIFICATE_DAYS: u16 = 730;
 
 /// The longest name that X.509 allows for a subject.
 const NAME_BYTES_MAX: usize = 64;
@@ -22,8 +28,9 @@ const NAME_BYTES_MAX: usize = 64;
 #[derive(Args, Debug)]
 #[command(after_help = program::short_commands("\
 Examples:
-  margay certs init certs --cluster prod
-  margay certs node certs n1 --hosts n1.example.com,10.0.0.1
+  margay certs init certs --cluster prod --nodes n1,n2,n3
+  cat certs/n1.* certs/ca.crt | ssh n1 margay certs install --data /var/lib/margay
+  margay certs node certs n4 --hosts n4.example.com,10.0.0.4
   margay certs client certs alice"))]
 pub(crate) struct Certs {
     #[command(subcommand)]
@@ -43,8 +50,12 @@ enum Action {
         #[arg(value_parser = value_parser!(u16).range(1..))]
         days: u16,
 
+        /// Also make certificates for these nodes, and for the administrator root
+        #[arg(long, value_name = "HOST,..", value_delimiter = ',', value_parser = node_host)]
+        nodes: Vec<String>,
+
         /// Succeed, and change nothing, if it exists
-        #[arg(long)]
+        #[arg(long, conflicts_with = "nodes")]
         if_missing: bool,
     },
     /// Make the certificate of a node; it may do everything in its cluster
@@ -52,6 +63,8 @@ enum Action {
     Node(CertificateOptions),
     /// Make the certificate of a program, a person or a door; NAME is its principal
     Client(CertificateOptions),
+    /// Put the certificates of a node into its data directory, or renew them there
+    Install(install::Install),
     /// Tell whether a door or gateway would let in clients with these certificates
     #[command(after_help = "Exit code: 0 if it takes all, 10 if it refuses one.")]
     Check {
@@ -80,7 +93,7 @@ struct CertificateOptions {
     hosts: Vec<String>,
 
     /// How long it is valid
-    #[arg(long, value_name = "N", default_value_t = 730, value_parser = value_parser!(u16).range(1..))]
+    #[arg(long, value_name = "N", default_value_t = CERTIFICATE_DAYS, value_parser = value_parser!(u16).range(1..))]
     days: u16,
 
     /// Replace files of this name
@@ -103,6 +116,16 @@ struct Report {
     key: String,
 }
 
+/// The JSON output of `margay certs init`.
+#[derive(Serialize)]
+struct InitReport {
+    #[serde(flatten)]
+    authority: Report,
+    /// The certificates that `--nodes` has made: those of the nodes, and then the administrator's.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    certificates: Vec<Report>,
+}
+
 impl Certs {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
         let cluster = globals.cluster.as_deref();
@@ -118,7 +141,13 @@ impl Certs {
             {
                 Ok(Exit::Done)
             }
-            Action::Init { folder, days, .. } => init(console, folder, *days, cluster),
+            Action::Init {
+                folder,
+                days,
+                nodes,
+                ..
+            } => init(console, folder, *days, cluster, nodes),
+            Action::Install(install) => install.execute(console, globals),
             Action::Node(options) => options.issue(console, Holder::Node(cluster)),
             Action::Client(options) => options.issue(console, Holder::Client),
             Action::Check {
@@ -207,8 +236,15 @@ fn check_clients(console: &Console, authorities: &Path, files: &[PathBuf]) -> Ou
     })
 }
 
-/// Implements `certs init`: creates an authority in the folder `path`, valid for `day_count` days.
-fn init(console: &Console, path: &Path, day_count: u16, cluster: Option<&str>) -> Outcome {
+/// Implements `certs init`: creates an authority in the folder `path`, valid for `day_count` days. If `nodes` is not
+/// empty, also issues a certificate for each of these hosts, and one for the default administrator.
+fn init(
+    console: &Console,
+    path: &Path,
+    day_count: u16,
+    cluster: Option<&str>,
+    nodes: &[String],
+) -> Outcome {
     let missing_cluster = || Failure::new(Code::Misused).with("reason", "it needs --cluster NAME");
     let (cluster, folder) = (
         cluster.ok_or_else(missing_cluster)?,
@@ -216,24 +252,60 @@ fn init(console: &Console, path: &Path, day_count: u16, cluster: Option<&str>) -
     );
     let remedy = "name another folder: without its key, an authority can sign nothing more";
     require_name_free(&folder, AUTHORITY, remedy)?;
-    let report = Report::new(
-        &folder,
-        AUTHORITY,
-        &folder.create_authority(cluster, days(day_count))?,
-    );
+    let holders = nodes.iter().map(|host| {
+        (
+            Holder::Node(None),
+            host.as_str(),
+            std::slice::from_ref(host),
+        )
+    });
+    let administrator = nodes
+        .first()
+        .map(|_| (Holder::Client, DEFAULT_ADMINISTRATOR, &[][..]));
+    let holders: Vec<_> = holders.chain(administrator).collect();
+    for (_, name, _) in &holders {
+        require_name_free(&folder, name, "name another folder")?;
+    }
+    let authority = folder.create_authority(cluster, days(day_count))?;
+    let mut report = InitReport {
+        authority: Report::new(&folder, AUTHORITY, &authority),
+        certificates: Vec::new(),
+    };
+    for (holder, name, hosts) in holders {
+        let issued = folder.issue(holder, name, hosts, days(CERTIFICATE_DAYS))?;
+        report
+            .certificates
+            .push(Report::new(&folder, name, &issued));
+    }
     console.result(&report, |it| {
-        let path = quoted(&path.to_string_lossy());
-        let next = program::rename_commands(&format!(
-            "  margay certs node {path} NAME --hosts HOST,..   for each node\n  \
-             margay certs client {path} NAME                 for each program and person"
-        ));
+        let Report { expires, cert, key, .. } = &it.authority;
+        let next = program::rename_commands(&it.next_steps(&quoted(&path.to_string_lossy())));
         format!(
-            "made an authority for cluster {cluster}, valid until {}\n  {}   for all nodes and clients\n  \
-             {}   signs certificates: keep it off the nodes\nNext:\n{next}",
-            it.expires, it.cert, it.key
+            "made an authority for cluster {cluster}, valid until {expires}\n  {cert}   for all nodes and clients\n  \
+             {key}   signs certificates: keep it off the nodes\n{next}"
         )
     });
     Ok(Exit::Done)
+}
+
+impl InitReport {
+    /// Returns the commands that follow `certs init`. `folder` is the quoted path of the authority's folder.
+    fn next_steps(&self, folder: &str) -> String {
+        let Some((administrator, nodes)) = self.certificates.split_last() else {
+            return format!(
+                "Next:\n  margay certs node {folder} NAME --hosts HOST,..   for each node\n  \
+                 margay certs client {folder} NAME                 for each program and person"
+            );
+        };
+        let names = Vec::from_iter(nodes.iter().filter_map(|it| it.name.as_deref())).join(", ");
+        format!(
+            "made certificates for {names} and {DEFAULT_ADMINISTRATOR}, valid until {}\nNext, for each node:\n  \
+             cat {folder}/NODE.crt {folder}/NODE.key {folder}/ca.crt | ssh NODE margay certs install --data DIR\n\
+             To act as the administrator:\n{}",
+            administrator.expires,
+            administrator.exports()
+        )
+    }
 }
 
 impl CertificateOptions {
@@ -279,14 +351,13 @@ impl CertificateOptions {
         console.result(&Report::new(&folder, name, &issued), |it| {
             let [ca, cert, key] = [&it.ca, &it.cert, &it.key].map(|it| quoted(it));
             let usage = match holder {
-                Holder::Node(_) => format!(
-                    "Copy the files to the node, and run it with:\n  --set security.mode=required \
-                     --set security.admin=PRINCIPAL \\\n  --set security.ca={ca} \\\n  \
-                     --set security.cert={cert} \\\n  --set security.key={key}"
-                ),
+                Holder::Node(_) => program::rename_commands(&format!(
+                    "To give it to the node:\n  cat {cert} {key} {ca} | ssh NODE margay certs install --data DIR\n\
+                     If security.cert and security.key of the node name files, replace those instead."
+                )),
                 Holder::Client => format!(
-                    "To act as {name}:\n  export MARGAY_TLS_CA={ca}\n  export MARGAY_TLS_CERT={cert}\n  \
-                     export MARGAY_TLS_KEY={key}\nUnless security.admin names it, it needs a role:\n  {}",
+                    "To act as {name}:\n{}\nUnless security.admin names it, it needs a role:\n  {}",
+                    it.exports(),
                     program::rename_commands(&format!("margay access grant {name} write KEYSPACE"))
                 ),
             };
@@ -299,6 +370,14 @@ impl CertificateOptions {
 }
 
 impl Report {
+    /// Returns the shell commands that make `margay` use this certificate.
+    fn exports(&self) -> String {
+        let [ca, cert, key] = [&self.ca, &self.cert, &self.key].map(|it| quoted(it));
+        format!(
+            "  export MARGAY_TLS_CA={ca}\n  export MARGAY_TLS_CERT={cert}\n  export MARGAY_TLS_KEY={key}"
+        )
+    }
+
     fn new(folder: &CertificateFolder, name: &str, issued: &IssuedCertificate) -> Self {
         let absolute_text = |path: PathBuf| absolute(&path).unwrap_or(path).display().to_string();
         let ([cert, key], [ca, _]) = (
@@ -338,6 +417,18 @@ fn name(text: &str) -> Result<String, String> {
             "write up to {NAME_BYTES_MAX} letters, digits and `._-@`, beginning with a letter or digit"
         ))
     }
+}
+
+/// Parses one value of `--nodes`. The host also becomes the certificate's subject and the name of its files.
+fn node_host(text: &str) -> Result<String, String> {
+    let host = parse_host(text)?;
+    let is_taken = [AUTHORITY, DEFAULT_ADMINISTRATOR].contains(&host.as_str());
+    if is_taken || host.starts_with('*') || host.len() > NAME_BYTES_MAX {
+        return Err(
+            "this host cannot name a certificate: use `certs node` with another name".to_owned(),
+        );
+    }
+    Ok(host)
 }
 
 /// Parses one value of `--hosts`: an IP address, or a host name that may begin with `*.`. A name that ends in a numeric

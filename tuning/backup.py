@@ -116,7 +116,8 @@ def experiment(options: argparse.Namespace, directory: Path) -> dict[str, Any]:
             old.end()
     new = Cluster(options, directory)
     try:
-        numbers["restore"] = measure(new, ["restore", "--from", str(to), "--keyspace", "a-map", "--keyspace", "queues"])
+        numbers["restore"] = measure(new, ["restore", "--from", str(to), "--above", "0",
+                                           "--keyspace", "a-map", "--keyspace", "queues"])
         if contents(new, count) != had:
             sys.exit("the restored keyspaces differ")
     finally:

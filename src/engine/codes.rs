@@ -234,6 +234,8 @@ codes! {
     RestoreUnfinished = 184, OutcomeUnknown, "the restore is not finished";
     /// A group is waiting for `margay restore` to finish.
     BeingRestored = 185, Done, "a keyspace is being restored";
+    /// A restore was refused, because it could issue versions and fencing tokens that another cluster has issued.
+    NumbersMayRepeat = 186, Refused, "versions and fences could repeat";
     /// The groups of a backup could not be saved at a single point in time.
     NotOneMoment = 187, NotReached, "the backup is not of one moment";
 

@@ -144,7 +144,14 @@ fn a_restore_on_one_node_grows_to_the_replicas_of_its_backup() {
     cluster.nodes[0].start();
     let first = cluster.nodes[0].address();
     cluster.succeeds(&["bootstrap", "--name", "new", "--nodes", &first]);
-    let restore = ["restore", "--from", text(&backup), "--keyspace"];
+    let restore = [
+        "restore",
+        "--from",
+        text(&backup),
+        "--above",
+        "0",
+        "--keyspace",
+    ];
     for words in [&["one"][..], &["five"], &["named", "--replicas", "1"]] {
         cluster.succeeds(&[&restore[..], words].concat());
     }

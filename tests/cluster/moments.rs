@@ -124,7 +124,7 @@ fn back_up(endpoints: &str, directory: PathBuf, acknowledged: &[AtomicU64; WRITE
 
 /// The numbers of each writer in a backup, in ascending order.
 fn restored_numbers(scratch: &Cluster, backup: &Path) -> [Vec<u64>; WRITERS] {
-    scratch.succeeds(&["restore", "--from", text(backup)]);
+    scratch.succeeds(&["restore", "--from", text(backup), "--above", "0"]);
     let (client, keyspaces) = program(scratch);
     let number_at = |writer, number| {
         let (keyspace, key) = place(&keyspaces, writer, number);

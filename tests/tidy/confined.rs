@@ -77,7 +77,7 @@ const CONFINED: [Confined; 13] = [
     },
     Confined {
         word: "SystemTime",
-        // They show the time of a round of a watch and of a backup. Only `restore --above now` goes by it.
+        // They show the time of a round of a watch and of a backup.
         places: &[
             "src/command/terminal/watch_output.rs",
             "src/command/verbs/backup/manifest.rs",

@@ -147,7 +147,7 @@ class MargayJobs:
             time.sleep(SETTLE_SECONDS)
 
             def restore_and_read() -> None:
-                self.run(store, "restore", "--from", str(self.saved))
+                self.run(store, "restore", "--from", str(self.saved), "--above", "0")
                 store.open_doors([new_address()], "--no-create")
                 await_value(store.doors[0], self.count - 1)
 

@@ -141,6 +141,7 @@ impl Code {
             Self::BackupNotTaken => &backup::BACKUP_NOT_TAKEN,
             Self::RestoreUnfinished => &backup::RESTORE_UNFINISHED,
             Self::BeingRestored => &backup::BEING_RESTORED,
+            Self::NumbersMayRepeat => &backup::NUMBERS_MAY_REPEAT,
             Self::NotOneMoment => &backup::NOT_ONE_MOMENT,
             Self::LogDeviceFailed => &log::LOG_DEVICE_FAILED,
             Self::ReplicaDiverged => &log::REPLICA_DIVERGED,

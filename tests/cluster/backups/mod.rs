@@ -185,7 +185,7 @@ fn the_released_backup_is_restored_with_its_locks_free_and_its_items_back() {
         0,
         &["is verified", "3 keyspaces"],
     );
-    cluster.succeeds(&["restore", "--from", RELEASED]);
+    cluster.succeeds(&["restore", "--from", RELEASED, "--above", "0"]);
     for (key, value) in [("a", "one"), ("b", "two"), ("c", "three"), ("d", "four")] {
         assert_eq!(cluster.succeeds(&["kv", "get", "kv", key]), value);
     }
@@ -387,32 +387,37 @@ fn without_pins_for_all_groups_they_are_saved_one_by_one_unless_one_moment_is_de
 }
 
 #[test]
-fn a_restore_into_another_cluster_warns_unless_the_clock_or_a_number_sets_it_apart() {
-    let restored = |options: &[&str]| {
-        let cluster = formed(1);
-        let restore = [
-            &["restore", "--from", RELEASED, "--keyspace", "kv"],
-            options,
-        ]
-        .concat();
-        let output = cluster.operator(&restore);
-        demand(&output, 0, &[]);
-        demand(
-            &cluster.operator(&restore),
-            5,
-            &["restored from this backup already"],
-        );
-        let version = json(&cluster, &["kv", "put", "kv", "e", "five"])["version"].to_string();
-        let version: u64 = version.trim_matches('"').parse().expect("a number");
-        (
-            String::from_utf8_lossy(&output.stderr).contains("--above now"),
-            margay_machine::era_of(version),
-        )
+fn another_clusters_backup_is_restored_only_above_a_number_or_after_the_hour() {
+    let restore = ["restore", "--from", RELEASED, "--keyspace", "queues"];
+    let fence_after_restore = |cluster: &Cluster, above: &str| {
+        let restore = ["restore", "--from", RELEASED, "--keyspace", "locks"];
+        cluster.succeeds(&[&restore[..], &["--above", above]].concat());
+        let again = cluster.operator(&restore);
+        demand(&again, 5, &["restored from this backup already"]);
+        let job = ["lock", "job", "--", "sh", "-c", "echo fence $MARGAY_FENCE"];
+        let fence = Verb::start(cluster, &job).says("fence ");
+        fence.parse::<u64>().expect("a number")
     };
-    let (warns, plain) = restored(&[]);
-    assert!(warns && plain < 900);
-    let (warns, by_clock) = restored(&["--above", "now"]);
-    assert!(!warns && by_clock > 900);
+    let (second, third) = (formed(1), formed(1));
+    let words = ["M186", "--above 0", "--above N", "--above now"];
+    demand(&second.operator(&restore), 5, &words);
+    let first_fence = fence_after_restore(&second, "0");
+    let next_fence = fence_after_restore(&third, &first_fence.to_string());
+    assert!(first_fence < next_fence && next_fence < 1 << 53);
+
+    // The command must still be waiting when it is interrupted.
+    eventually("an hour that lasts", || {
+        let second_of_hour = margay_tls::unix_seconds() % 3_600;
+        (second_of_hour < 3_585).then_some(()).ok_or(second_of_hour)
+    });
+    let mut by_clock = Verb::start(&third, &[&restore[..], &["--above", "now"]].concat());
+    let offered = by_clock.says("in this hour, --above ");
+    by_clock.signal(Signal::INT);
+    by_clock.demand_exit(5);
+    assert!(!third.succeeds(&["keyspace", "list"]).contains("queues"));
+    let offered = offered.split(' ').next().expect("a number");
+    assert!(offered.parse::<u64>().expect("a number") > 1 << 53);
+    third.succeeds(&[&restore[..], &["--above", offered]].concat());
 }
 
 /// The two nodes that were given up still have a quorum, and come first among the endpoints.

@@ -55,7 +55,7 @@ fn the_backups_of_stopped_nodes_add_up_and_have_the_end_of_their_logs() {
         5,
         &["M182", "lacks some of its groups"],
     );
-    old.succeeds(&["restore", "--from", one, "--from", two]);
+    old.succeeds(&["restore", "--from", one, "--from", two, "--above", "0"]);
     for key in keys {
         assert_eq!(old.succeeds(&["kv", "get", "kv", key]), key);
     }
@@ -64,7 +64,7 @@ fn the_backups_of_stopped_nodes_add_up_and_have_the_end_of_their_logs() {
         "below\nabove\n"
     );
     let half = ["restore", "--from", one, "--keyspace", "kv", "--as", "half"];
-    let half = old.operator(&[&half[..], &["--empty-if-missing"]].concat());
+    let half = old.operator(&[&half[..], &["--empty-if-missing", "--above", "0"]].concat());
     demand(&half, 0, &["warning: keyspace half", "began empty"]);
     let is_there = |key: &&&str| old.operator(&["kv", "get", "half", key]).status.success();
     assert!((1..keys.len()).contains(&keys.iter().filter(is_there).count()));
@@ -111,6 +111,14 @@ fn a_damaged_node_is_saved_as_far_as_it_can_be_read() {
         5,
         &["M182", "--keys"],
     );
-    cluster.succeeds(&["restore", "--from", text(&to), "--keys", "first-group"]);
+    cluster.succeeds(&[
+        "restore",
+        "--from",
+        text(&to),
+        "--keys",
+        "first-group",
+        "--above",
+        "0",
+    ]);
     assert_eq!(cluster.succeeds(&["kv", "get", "kv", "key"]), "intact");
 }

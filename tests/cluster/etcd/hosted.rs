@@ -206,7 +206,7 @@ fn a_door_waits_for_its_port_and_its_import_and_comes_back_while_its_node_goes_o
     await_outage(&cluster, "margay restore --from");
     let snapshot = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/etcd/snapshots/3.7.db");
     drop(taken);
-    cluster.succeeds(&["restore", "--from", text(&snapshot)]);
+    cluster.succeeds(&["restore", "--from", text(&snapshot), "--above", "0"]);
     [door, &second, &metrics]
         .iter()
         .for_each(|it| drop(it.says("/health", 200, HEALTHY)));
@@ -379,7 +379,7 @@ fn an_imported_store_stays_shut_on_all_hosts_while_an_etcd_has_the_port_on_one()
     cluster.nodes.iter_mut().for_each(Node::start);
     await_outage(&cluster, "margay restore --from");
     let snapshot = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/etcd/snapshots/3.7.db");
-    let restored = cluster.operator(&["restore", "--from", text(&snapshot)]);
+    let restored = cluster.operator(&["restore", "--from", text(&snapshot), "--above", "0"]);
     let warning = String::from_utf8_lossy(&restored.stderr);
     assert!(
         restored.status.success() && warning.contains(&doors[1].address),
@@ -401,7 +401,7 @@ fn an_imported_store_stays_shut_on_all_hosts_while_an_etcd_has_the_port_on_one()
     assert!(doors[0].get("/livez").is_err());
 
     cluster.succeeds(&["keyspace", "delete", "etcd", "--yes"]);
-    cluster.succeeds(&["restore", "--from", text(&snapshot)]);
+    cluster.succeeds(&["restore", "--from", text(&snapshot), "--above", "0"]);
     cluster.succeeds(&["health", "--wait"]);
 }
 
@@ -419,7 +419,15 @@ fn founders_beside_an_etcd() -> (Cluster, Vec<Http>, TcpListener) {
 /// Imports a snapshot, and returns the warnings.
 fn import(cluster: &Cluster) -> String {
     let snapshot = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/etcd/snapshots/3.7.db");
-    let restored = cluster.operator(&["restore", "--from", text(&snapshot), "--replicas", "1"]);
+    let restored = cluster.operator(&[
+        "restore",
+        "--from",
+        text(&snapshot),
+        "--above",
+        "0",
+        "--replicas",
+        "1",
+    ]);
     assert!(restored.status.success(), "{restored:?}");
     String::from_utf8_lossy(&restored.stderr).into_owned()
 }

@@ -133,7 +133,13 @@ fn the_revision_is_kept_only_when_it_is_named_and_only_once() {
         "--as",
         "restored",
     ]);
-    cluster.succeeds(&["restore", "--from", &file, "--keyspace", "bumped"]);
+    let bumped = ["restore", "--from", &file, "--keyspace", "bumped"];
+    let refused = cluster.operator(&bumped);
+    assert!(
+        String::from_utf8_lossy(&refused.stderr).contains("M186"),
+        "{refused:?}"
+    );
+    cluster.succeeds(&[&bumped[..], &["--above", "0"]].concat());
     let revisions = ["etcd", "restored", "bumped"]
         .map(|it| revision(&door_of(&cluster, it).call("auth/status", &json!({}))));
     assert!(

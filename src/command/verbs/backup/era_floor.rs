@@ -2,13 +2,18 @@
 //! that a keyspace issues, so a later era means higher numbers.
 //!
 //! A cluster knows only the eras that it has used itself. If a backup is restored in one cluster and later in another,
-//! both may therefore issue the same numbers. The restore option `--above now` avoids that by deriving the era from the
-//! clock: the era grows by one each hour.
+//! both would therefore issue the same numbers. No default can prevent that: programs that parse the numbers as floats
+//! need them to be below 2^53, which leaves only 900 eras, far too few for a clock. So the operator must say with
+//! `--above` how far the numbers of data from another cluster have got.
 //!
-//! `--above now` cannot be the default, because it yields very large numbers. Programs that parse the numbers as floats
-//! need them to be below 2^53, which holds only in the first 900 eras.
+//! `--above now` derives the era from the clock, with one era for each hour. Another cluster may have been restored
+//! earlier in the current hour. The restore therefore takes the era of the next hour, and waits until that hour begins.
+//! Because no such restore runs ahead of the clock, a later one always gets a later era.
 
-use super::manifest::Hours;
+use super::pacer::Pacer;
+use crate::terminal::{Console, date};
+use margay_client::operator::PAUSE;
+use margay_engine::codes::{Code, Failure};
 use margay_machine::era_of;
 
 /// The minimum distance between the backup's era and the restored keyspace's era. After the backup, the original
@@ -19,18 +24,77 @@ const ERAS_AFTER_BACKUP: u32 = 16;
 /// The greatest value that `--above` accepts. The limit leaves enough numbers for later eras.
 const ABOVE_MAX: u64 = u64::MAX / 2;
 
+/// The start of 2025 in Unix time, from which an [`Hour`] is counted. It must never change, because the numbers that
+/// are derived from the clock must keep growing.
+const HOUR_ZERO_SECONDS: u64 = 1_735_689_600;
+const HOUR_SECONDS: u64 = 3_600;
+
+/// A lower bound for the eras that the clock has ever yielded. A keyspace in an earlier era was not restored with
+/// `--above now`.
+const CLOCK_ERA_MIN: u32 = 900;
+
+/// The count of the numbers in one era. Test: `the_offered_number_selects_the_era_of_the_current_hour`.
+const ERA_NUMBERS: u64 = 10_000_000_000_000;
+
+/// A number of full hours since `HOUR_ZERO_SECONDS`. It is also the era that belongs to that hour.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Hour(u32);
+
+impl Hour {
+    fn current() -> Self {
+        let hours = margay_tls::unix_seconds().saturating_sub(HOUR_ZERO_SECONDS) / HOUR_SECONDS;
+        Self(u32::try_from(hours).unwrap_or(u32::MAX))
+    }
+
+    const fn next(self) -> Self {
+        Self(self.0.saturating_add(1))
+    }
+
+    /// Returns the start of this hour in Unix time.
+    fn start_seconds(self) -> u64 {
+        HOUR_ZERO_SECONDS + u64::from(self.0) * HOUR_SECONDS
+    }
+
+    /// Returns a number for `--above` that selects the era of this hour.
+    fn number_below(self) -> u64 {
+        u64::from(self.0.saturating_sub(1)).saturating_mul(ERA_NUMBERS)
+    }
+
+    /// Returns once this hour is over. Fails if a signal interrupts the wait.
+    pub(super) fn await_end(self, console: &Console, pacer: &mut Pacer<'_>) -> Result<(), Failure> {
+        let end = date(self.next().start_seconds());
+        let shortcut = format!(
+            "if this data was not restored in this hour, --above {} needs no wait",
+            self.number_below()
+        );
+        if Self::current() <= self {
+            console.warn(&format!(
+                "--above now waits until {end}, because all restores of one hour would get the same numbers;\n{shortcut}"
+            ));
+        }
+        pacer.begin_task(format!("waiting until {end}"), 0);
+        while Self::current() <= self {
+            pacer.wait(PAUSE).map_err(|_| {
+                refusal("the wait for the next hour was interrupted").remedy(&shortcut)
+            })?;
+        }
+        Ok(())
+    }
+}
+
 /// The value of `--above`, which is a lower bound for the new versions and fencing tokens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum EraFloor {
     Number(u64),
-    Now,
+    /// `now`, with the hour in which the command began.
+    Now(Hour),
 }
 
 impl EraFloor {
     pub(super) fn parse(text: &str) -> Result<Self, String> {
         match text.parse() {
             Ok(number @ ..=ABOVE_MAX) => Ok(Self::Number(number)),
-            _ if text == "now" => Ok(Self::Now),
+            _ if text == "now" => Ok(Self::Now(Hour::current())),
             _ => Err(format!("it must be `now`, or a number up to {ABOVE_MAX}")),
         }
     }
@@ -39,70 +103,88 @@ impl EraFloor {
 /// Returns two eras: the era to request from the cluster now, and the lowest era that an earlier run of the same
 /// restore command may have requested. They differ only with `--above now`, where the era grows with the clock.
 ///
-/// `saved_era` is the era in the backup. `hours` holds the time of the backup and the current time, both in hours since
-/// a fixed date.
-pub(super) fn era_and_minimum(above: Option<EraFloor>, saved_era: u32, hours: Hours) -> (u32, u32) {
+/// `saved_era` is the era in the backup. With `--above now`, fails if that era needs a later one than the clock yields.
+/// Every restore of the backup would then get the same era until the clock has caught up.
+pub(super) fn era_and_minimum(
+    above: Option<EraFloor>,
+    saved_era: u32,
+) -> Result<(u32, u32), Failure> {
     let after_backup = saved_era.saturating_add(ERAS_AFTER_BACKUP);
-    let (minimum, age) = match above {
-        None => (after_backup, 0),
-        Some(EraFloor::Number(number)) => (after_backup.max(era_of(number) + 1), 0),
-        // The era is the hour of the backup (or `after_backup`, if that is higher), plus the backup's age in hours.
-        // With the maximum of `after_backup` and the current hour instead, a high `after_backup` would give the same
-        // era hour after hour.
-        Some(EraFloor::Now) => (
-            after_backup.max(hours.taken),
-            hours.now.saturating_sub(hours.taken),
-        ),
-    };
-    (minimum.saturating_add(age), minimum)
+    match above {
+        None => Ok((after_backup, after_backup)),
+        Some(EraFloor::Number(number)) => {
+            let era = after_backup.max(era_of(number) + 1);
+            Ok((era, era))
+        }
+        Some(EraFloor::Now(hour)) if hour.next().0 < after_backup => {
+            Err(with_number_remedies(refusal(
+                "the backup's numbers are ahead of the clock, so `--above now` cannot raise them",
+            )))
+        }
+        Some(EraFloor::Now(hour)) => Ok((hour.next().0, after_backup.max(CLOCK_ERA_MIN))),
+    }
 }
 
-/// Returns the warning for restoring a backup of another cluster without `--above`. `cluster` names that other cluster.
-pub(super) fn warning(cluster: &str) -> String {
-    format!(
-        "warning: this backup is of another cluster, {cluster}. If its data has served in a third one,\n\
-         versions, revisions and fences will repeat, and watchers may miss changes. In that case delete\n\
-         the restored keyspaces before they are used, and restore with --above now"
-    )
+/// Returns the error for restoring data from elsewhere without `--above`. `origin` says where the data comes from.
+pub(super) fn missing_floor_failure(origin: &str) -> Failure {
+    let reason = format!(
+        "the data is from {origin}, and this cluster cannot know how far its numbers have got"
+    );
+    with_number_remedies(refusal(&reason))
+        .remedy("if that number is unknown: --above now, which waits for the next full hour")
+}
+
+fn refusal(reason: &str) -> Failure {
+    Failure::new(Code::NumbersMayRepeat)
+        .with("reason", reason)
+        .with("changed", "nothing")
+}
+
+fn with_number_remedies(failure: Failure) -> Failure {
+    failure
+        .remedy("if no restore of this data has served clients since it was saved, in any cluster: --above 0")
+        .remedy("otherwise: --above N, with the greatest version, revision or fence that they have seen")
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    fn era_at(hour: u32, saved_era: u32) -> Result<(u32, u32), Failure> {
+        era_and_minimum(Some(EraFloor::Now(Hour(hour))), saved_era)
+    }
+
     #[test]
-    fn above_now_raises_the_era_hourly_and_a_rerun_accepts_earlier_ones() {
-        for saved_era in [0, 20_000, 90_000] {
-            let at =
-                |now| era_and_minimum(Some(EraFloor::Now), saved_era, Hours { taken: 20_000, now });
-            let [first, second, slow_clock] = [20_003, 20_004, 5].map(at);
-            assert!(
-                second.0 > first.0
-                    && first.0 >= 20_003
-                    && slow_clock.0 >= saved_era + ERAS_AFTER_BACKUP
-            );
-            assert!(second.1 <= slow_clock.0);
+    fn above_now_takes_the_era_of_the_next_hour_and_a_rerun_accepts_earlier_ones() {
+        assert_eq!(era_at(20_000, 0), Ok((20_001, CLOCK_ERA_MIN)));
+        assert_eq!(era_at(20_001, 0), Ok((20_002, CLOCK_ERA_MIN)));
+        assert_eq!(era_at(20_000, 19_985), Ok((20_001, 20_001)));
+    }
+
+    #[test]
+    fn above_now_refuses_a_backup_that_is_ahead_of_the_clock() {
+        for (hour, saved_era) in [(20_000, 19_986), (20_000, 90_000), (0, 0)] {
+            let refused = era_at(hour, saved_era).map_err(|it| it.code());
+            assert_eq!(refused, Err(Code::NumbersMayRepeat));
         }
     }
 
     #[test]
-    fn without_above_the_clock_is_ignored() {
-        assert_eq!(
-            era_and_minimum(
-                None,
-                3,
-                Hours {
-                    taken: 20_000,
-                    now: 30_000
-                }
-            ),
-            (19, 19)
-        );
+    fn the_offered_number_selects_the_era_of_the_current_hour() {
+        let offered = EraFloor::Number(Hour(20_000).number_below());
+        assert_eq!(era_and_minimum(Some(offered), 0), Ok((20_000, 20_000)));
+    }
+
+    #[test]
+    fn above_zero_only_leaves_the_margin_after_the_backup() {
+        for above in [None, Some(EraFloor::Number(0))] {
+            assert_eq!(era_and_minimum(above, 3), Ok((19, 19)));
+        }
     }
 
     #[test]
     fn above_accepts_now_or_a_number_up_to_the_limit() {
-        assert_eq!(EraFloor::parse("now"), Ok(EraFloor::Now));
+        assert!(matches!(EraFloor::parse("now"), Ok(EraFloor::Now(_))));
         assert_eq!(EraFloor::parse("7"), Ok(EraFloor::Number(7)));
         assert!(
             EraFloor::parse("then").is_err() && EraFloor::parse(&u64::MAX.to_string()).is_err()

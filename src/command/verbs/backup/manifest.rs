@@ -31,17 +31,6 @@ pub(super) const FORMAT: u32 = 1;
 pub(super) const MANIFEST: &str = "manifest.json";
 pub(super) const MANIFEST_HASH: &str = "manifest.xxh128";
 
-/// The time from which [`Hours`] are counted. It must never change: `margay restore --above now` derives a keyspace's
-/// version numbers from these hours, and those numbers must keep growing.
-const HOUR_ZERO: &str = "2025-01-01T00:00:00Z";
-
-/// The time at which a backup was taken, and the current time, both in full hours since `HOUR_ZERO`.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Hours {
-    pub(super) taken: u32,
-    pub(super) now: u32,
-}
-
 /// The content of `manifest.json`, which describes a backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Manifest {
@@ -179,20 +168,6 @@ impl Manifest {
             .as_secs()
     }
 
-    /// Returns the hour in which the backup was taken, and the current hour. A backup time that cannot be parsed counts
-    /// as hour 0.
-    pub(super) fn hours(&self) -> Hours {
-        let first = humantime::parse_rfc3339(HOUR_ZERO).expect("it is a time");
-        let hour_of = |time: SystemTime| {
-            let hours = time.duration_since(first).unwrap_or_default().as_secs() / 3_600;
-            u32::try_from(hours).unwrap_or(u32::MAX)
-        };
-        Hours {
-            taken: humantime::parse_rfc3339(&self.taken).map_or(0, hour_of),
-            now: hour_of(now()),
-        }
-    }
-
     /// Returns the names and the contents of the manifest file and of its hash file.
     pub(super) fn files(&self) -> [(&'static str, Vec<u8>); 2] {
         let mut text = serde_json::to_vec_pretty(self).expect("its keys are text");
@@ -275,7 +250,7 @@ impl SavedGroup {
 
 #[expect(
     clippy::disallowed_methods,
-    reason = "the time is shown, and decides only what `--above now` asks for"
+    reason = "the time is only shown and reported"
 )]
 fn now() -> SystemTime {
     SystemTime::now()

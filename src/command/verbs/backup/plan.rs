@@ -6,7 +6,7 @@
 //! A *forced recovery* is an operator's intervention after a group has lost its quorum. Each saved state can record the
 //! forced recoveries of its group, in the field `history`.
 
-use super::manifest::{Hours, KeyLayout, Manifest, SavedGroup, SavedKeyspace, damaged};
+use super::manifest::{KeyLayout, Manifest, SavedGroup, SavedKeyspace, damaged};
 use super::pacer::Pacer;
 use super::source::{Content, Source};
 use super::workers::{local_worker_count, map_on_workers};
@@ -16,10 +16,8 @@ use std::path::{Path, PathBuf};
 
 /// A keyspace, merged from one or more backups.
 pub(super) struct KeyspaceBackup {
-    pub(super) cluster: String,
-    /// The time of the backup and the current time, from which `restore --above now` derives the keyspace's new version
-    /// numbers. If several backups have this keyspace, the time is that of the first on the command line.
-    pub(super) hours: Hours,
+    /// The id of the cluster that was backed up. `None` for a file of etcd.
+    pub(super) cluster: Option<String>,
     /// The description of the keyspace. Its field `groups` is empty, because the saved groups were moved to `states`.
     pub(super) keyspace: SavedKeyspace,
     /// The saved groups from all backups, each with the directory of its backup.
@@ -39,7 +37,6 @@ pub(super) fn collect_keyspaces(
         for omission in manifest.left_out.iter().filter(|_| names.is_empty()) {
             pacer.note(&format!("note: {} lacks {omission}", directory.display()));
         }
-        let hours = manifest.hours();
         for mut keyspace in manifest.keyspaces {
             if !names.is_empty() && !names.contains(&keyspace.name) {
                 skipped_names.push(keyspace.name);
@@ -51,8 +48,7 @@ pub(super) fn collect_keyspaces(
                 .map(|it| (directory.clone(), it))
                 .collect();
             let found = KeyspaceBackup {
-                cluster: manifest.cluster.clone(),
-                hours,
+                cluster: Some(manifest.cluster.clone()),
                 keyspace,
                 states,
             };
@@ -81,7 +77,7 @@ pub(super) fn collect_keyspaces(
 
 impl KeyspaceBackup {
     /// Describes a keyspace with a single group, whose state is imported from etcd rather than read from a backup.
-    pub(super) fn imported(name: &str, cluster: String, replicas: usize) -> Self {
+    pub(super) fn imported(name: &str, replicas: usize) -> Self {
         let keyspace = SavedKeyspace {
             name: name.to_owned(),
             machine: String::new(),
@@ -91,13 +87,8 @@ impl KeyspaceBackup {
             all_groups: Vec::new(),
             groups: Vec::new(),
         };
-        let mut hours = Manifest::new(&cluster).hours();
-        // An etcd file does not record when it was made. Use hour 0 rather than the current hour. Otherwise a later
-        // repetition of `restore --above now` would not recognise the keyspace that the first run has created.
-        hours.taken = 0;
         Self {
-            cluster,
-            hours,
+            cluster: None,
             keyspace,
             states: Vec::new(),
         }
@@ -275,8 +266,7 @@ mod tests {
             groups: Vec::new(),
         };
         KeyspaceBackup {
-            cluster: String::new(),
-            hours: Hours { taken: 0, now: 0 },
+            cluster: None,
             keyspace,
             states: vec![(PathBuf::new(), saved)],
         }

@@ -40,10 +40,10 @@ use std::path::PathBuf;
 #[derive(Args, Debug)]
 #[command(after_help = program::short_commands("\
 A restore replaces nothing: the names must be free. A keyspace serves once all of it is there.
-After an interruption, repeat the command.
+After an interruption, repeat the command. Data from another cluster needs --above.
 
 Examples:
-  margay restore --from /backups/monday
+  margay restore --from /backups/monday --above 0
   margay restore --from /backups/monday --keyspace orders --as orders-monday
   margay restore --from /backups/monday --with grants,settings
   age -d -i key.txt monday.tar.age | margay restore --from -
@@ -90,7 +90,7 @@ pub(crate) struct Restore {
     /// Most bytes per second to send to the cluster, such as 20MiB
     #[arg(long, value_name = "SIZE", value_parser = pacer::rate)]
     rate: Option<u64>,
-    /// New versions and fences are above N, too; `now` uses the clock
+    /// Greatest version or fence of an earlier restore, 0, or `now`
     #[arg(long, value_name = "N", value_parser = EraFloor::parse)]
     above: Option<EraFloor>,
     /// Keep the history of an etcd that was stopped at revision N
@@ -198,25 +198,22 @@ impl Restore {
             check_options(catalog, machines, &job.request.asked, &self.options)?;
             existing.push(job.send_request(&nodes.globals, Intent::Plan)?);
         }
-        let is_other_cluster =
-            |job: &&RestoreJob| job.backup.cluster != nodes.map.cluster.to_string();
-        let mut new_jobs = jobs
+        let new_jobs = jobs
             .iter()
             .zip(&existing)
             .filter(|(_, it)| it.is_none())
             .map(|(job, _)| job);
-        require_capacity(new_jobs.clone(), &nodes.map)?;
-        if let Some(job) = new_jobs
-            .find(is_other_cluster)
-            .filter(|_| self.above.is_none())
-        {
-            console.warn(&era_floor::warning(&job.backup.cluster));
+        let new_jobs: Vec<&RestoreJob> = new_jobs.collect();
+        require_capacity(&new_jobs, &nodes.map)?;
+        self.require_era_floor(&new_jobs, &nodes.map)?;
+        pacer.catch_signals();
+        if let Some(EraFloor::Now(hour)) = self.above.filter(|_| !new_jobs.is_empty()) {
+            hour.await_end(console, &mut pacer)?;
         }
         let names: Vec<&str> = jobs.iter().map(|it| &*it.request.asked.name).collect();
         if let Some(warning) = taken_port_warning(&nodes.map, &names, globals.deadline()) {
             console.warn(&warning);
         }
-        pacer.catch_signals();
         let mut keyspaces = Vec::new();
         for (job, existing) in jobs.iter().zip(existing) {
             let restored = job.run(existing, &mut nodes, &mut pacer)?;
@@ -254,6 +251,23 @@ impl Restore {
         })
     }
 
+    /// Fails if a keyspace comes from another cluster or from etcd, and the operator has not said how far its versions
+    /// and fencing tokens have got. `--keep-revision` says that too, by naming etcd's last revision.
+    fn require_era_floor(&self, new_jobs: &[&RestoreJob], map: &Map) -> Result<(), Failure> {
+        let own_cluster = Some(map.cluster.to_string());
+        let mut origins = new_jobs.iter().map(|it| &it.backup.cluster);
+        match origins.find(|it| **it != own_cluster) {
+            _ if self.above.is_some() || self.keep_revision.is_some() => Ok(()),
+            None => Ok(()),
+            Some(Some(cluster)) => Err(era_floor::missing_floor_failure(&format!(
+                "another cluster, {cluster}"
+            ))),
+            Some(None) => Err(era_floor::missing_floor_failure("etcd").remedy(
+                "or, for an etcd that has just been stopped at revision N: --keep-revision N",
+            )),
+        }
+    }
+
     /// Reads and verifies the data to restore, and locates the cluster's nodes. Returns a job for each keyspace, and a
     /// summary if the source is an etcd file.
     fn plan(
@@ -273,8 +287,7 @@ impl Restore {
             let nodes = NodeConnections::discover(globals)?;
             let (source, summary) = import::read(console, &file, self.keep_revision)?;
             let name = self.keyspace.first().map_or("etcd", String::as_str);
-            let backup =
-                KeyspaceBackup::imported(name, nodes.map.cluster.to_string(), summary.voters());
+            let backup = KeyspaceBackup::imported(name, summary.voters());
             let job = self.build_job(backup, vec![Some(source)], &nodes)?;
             return Ok((nodes, vec![job], Some(summary)));
         }
@@ -331,8 +344,7 @@ impl Restore {
                 .unwrap_or(if keeps_replicas { saved_replicas } else { 0 }),
         };
         let saved_era = outlines().map(|it| it.era).max().unwrap_or(0);
-        let (era, min_era_of_earlier_run) =
-            era_floor::era_and_minimum(self.above, saved_era, backup.hours);
+        let (era, min_era_of_earlier_run) = era_floor::era_and_minimum(self.above, saved_era)?;
         let state_hashes = sources.iter().map(|it| it.as_ref().map(|it| it.hash));
         let mut request = KeyspaceRestore::new(create, era, state_hashes.collect());
         request.spread = (keys == KeyLayout::Spread).then_some(Spread::Even);
@@ -348,10 +360,7 @@ impl Restore {
 
 /// Fails if the keyspaces do not seem to fit into the cluster. This is an estimate: it assigns each group in turn to
 /// the nodes with the most remaining capacity, but the cluster may place the groups differently.
-fn require_capacity<'a>(
-    jobs: impl Iterator<Item = &'a RestoreJob>,
-    map: &Map,
-) -> Result<(), Failure> {
+fn require_capacity(jobs: &[&RestoreJob], map: &Map) -> Result<(), Failure> {
     let (usage, mut needs) = (Usage::of_map(map), CapacityNeeds::default());
     for job in jobs {
         let replicas = Some(job.request.asked.replicas)

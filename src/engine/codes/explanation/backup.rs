@@ -81,6 +81,20 @@ pub(super) const BEING_RESTORED: Explanation = Explanation {
     concerns: &["margay restore", "margay keyspace delete", "M184"],
 };
 
+pub(super) const NUMBERS_MAY_REPEAT: Explanation = Explanation {
+    meaning: "The data comes from another cluster or from etcd. If it was restored before, that restore has issued \
+        versions, revisions and fences of which this cluster knows nothing. `--above now` is refused too if the \
+        backup's numbers are ahead of the clock.",
+    danger: "None: nothing was changed. With repeated numbers, a former holder of a lock would pass a check of its \
+        fence, and a watch would skip changes.",
+    done: "The command stopped before anything was created.",
+    remedy: "If no restore of this data has served clients since it was saved, add `--above 0`. Otherwise give --above \
+        the greatest number that clients have seen. If that is unknown, `--above now` derives one from the clock, and \
+        waits for the next full hour.",
+    avoid: "Do not put `--above 0` into a script that may restore the same data into a second cluster.",
+    concerns: &["margay restore", "--above"],
+};
+
 /// The groups could not all be saved at the same point in time.
 pub(super) const NOT_ONE_MOMENT: Explanation = Explanation {
     meaning: "`--one-moment` was given, and the groups could not be saved at one moment: a group had no leader, \

@@ -238,6 +238,8 @@ codes! {
     NumbersMayRepeat = 186, Refused, "versions and fences could repeat";
     /// The groups of a backup could not be saved at a single point in time.
     NotOneMoment = 187, NotReached, "the backup is not of one moment";
+    /// A backup was made and kept, but its groups were saved at different times.
+    SavedOneByOne = 188, ConditionFalse, "the groups were saved one by one";
 
     /// An environment variable or an option overrides a setting of the configuration file with a different value.
     FileOverridden = 190, Done, "a variable or an option overrides the file";

@@ -111,10 +111,11 @@ fn back_up(endpoints: &str, directory: PathBuf, acknowledged: &[AtomicU64; WRITE
     let mut command = margay(&["backup", "create", "--to", text(&directory), "-o", "json"]);
     let output = command.args(["-e", endpoints, "--timeout", "30s"]).output();
     let output = output.expect("it was built");
-    assert!(output.status.success(), "{output:?}");
+    assert!(matches!(output.status.code(), Some(0 | 10)), "{output:?}");
     eprint!("{}", String::from_utf8_lossy(&output.stderr));
     let report: Value = serde_json::from_slice(&output.stdout).expect("it is JSON");
     let is_of_one_moment = report["one_moment"].as_bool().expect("it says so");
+    assert_eq!(output.status.success(), is_of_one_moment, "{output:?}");
     Taken {
         directory,
         acknowledged,

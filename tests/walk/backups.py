@@ -30,7 +30,8 @@ class Backups:
         folder, began = self.hosts.folder / f"backup{next(self._numbers)}", time.monotonic()
         options = [word for name in WRITTEN for word in ("--keyspace", name)] + ["--one-moment"] * demands_one_moment
         answer = self.hosts.verb("backup", "create", "--to", folder, *options, "-o", "json")
-        if not answer.is_done:
+        # A backup whose groups were saved one by one is kept, but is no success.
+        if not answer.is_done and "M188" not in str(answer):
             if folder.exists():
                 raise Wrong(f"a backup that failed has left {folder.name}: {answer}")
             return None
@@ -66,7 +67,8 @@ class Backups:
 
     def _restore(self, backup: Backup, keyspace: str) -> list[Write]:
         copy = f"{keyspace}-copy"
-        self.hosts.demand("restore", "--from", backup.folder, "--keyspace", keyspace, "--as", copy)
+        self.hosts.demand("restore", "--from", backup.folder, "--keyspace", keyspace, "--as", copy,
+                          *["--any-moment"] * (not backup.is_of_one_moment))
         stored = self.ledger.read(keyspace, copy)
         writes = self.ledger.recognize(keyspace, stored, f"{keyspace} in {backup.folder.name}")
         self.hosts.delete_keyspace(copy)

@@ -89,7 +89,8 @@ class Operator:
             case "backup":
                 stage.back_up(draw)
             case "restore" if folder := stage.back_up(draw):
-                verb("restore", "--from", folder, "--keyspace", draw.choice(WRITTEN), "--as", "restored")
+                verb("restore", "--from", folder, "--keyspace", draw.choice(WRITTEN), "--as", "restored",
+                     "--any-moment")
 
     def _list(self, noun: str, key: str) -> list[Json]:
         answer = self.stage.hosts.verb(noun, "list", "-o", "json", timeout=3, is_quiet=True)

@@ -143,6 +143,7 @@ impl Code {
             Self::BeingRestored => &backup::BEING_RESTORED,
             Self::NumbersMayRepeat => &backup::NUMBERS_MAY_REPEAT,
             Self::NotOneMoment => &backup::NOT_ONE_MOMENT,
+            Self::SavedOneByOne => &backup::SAVED_ONE_BY_ONE,
             Self::LogDeviceFailed => &log::LOG_DEVICE_FAILED,
             Self::ReplicaDiverged => &log::REPLICA_DIVERGED,
             Self::ReplicaForgot => &lost_state::REPLICA_FORGOT,

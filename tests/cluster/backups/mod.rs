@@ -185,7 +185,14 @@ fn the_released_backup_is_restored_with_its_locks_free_and_its_items_back() {
         0,
         &["is verified", "3 keyspaces"],
     );
-    cluster.succeeds(&["restore", "--from", RELEASED, "--above", "0"]);
+    cluster.succeeds(&[
+        "restore",
+        "--from",
+        RELEASED,
+        "--above",
+        "0",
+        "--any-moment",
+    ]);
     for (key, value) in [("a", "one"), ("b", "two"), ("c", "three"), ("d", "four")] {
         assert_eq!(cluster.succeeds(&["kv", "get", "kv", key]), value);
     }
@@ -329,23 +336,8 @@ fn a_state_that_the_node_did_not_have_is_neither_verified_nor_restored() {
     demand(&cluster.operator(&restore), 10, &words);
 }
 
-#[test]
-fn without_pins_for_all_groups_they_are_saved_one_by_one_unless_one_moment_is_demanded() {
-    let cluster = formed(1);
-    cluster.succeeds(&[
-        "keyspace",
-        "create",
-        "kv",
-        "--machine",
-        "map",
-        "--groups",
-        "2",
-    ]);
-    let [first, second] = ["first", "second"].map(|name| cluster.directory().join(name));
-    let demanded =
-        |to: &Path| cluster.operator(&["backup", "create", "--one-moment", "--to", text(to)]);
-    demand(&demanded(&first), 0, &["all groups are of one moment"]);
-
+/// Takes all pins of the node but one.
+fn take_pins(cluster: &Cluster) {
     // Pins end by themselves. One after the other, the first would be gone on a busy host before the last is made.
     let address = cluster.nodes[0].address();
     let pin_some = &|first| {
@@ -362,18 +354,38 @@ fn without_pins_for_all_groups_they_are_saved_one_by_one_unless_one_moment_is_de
             );
         }
     };
-    let pin_all = || {
-        std::thread::scope(|scope| {
-            for first in 1..=16 {
-                scope.spawn(move || pin_some(first));
-            }
-        });
-    };
-    pin_all();
+    std::thread::scope(|scope| {
+        for first in 1..=16 {
+            scope.spawn(move || pin_some(first));
+        }
+    });
+}
+
+#[test]
+fn groups_that_are_saved_one_by_one_are_kept_but_are_no_success() {
+    let cluster = formed(1);
+    cluster.succeeds(&[
+        "keyspace",
+        "create",
+        "kv",
+        "--machine",
+        "map",
+        "--groups",
+        "2",
+    ]);
+    let folder = cluster.directory().join("backups");
+    fs::create_dir(&folder).expect("it is ours");
+    let [first, second] = ["20200101T000000Z", "20200102T000000Z"].map(|it| folder.join(it));
+    let demanded =
+        |to: &Path| cluster.operator(&["backup", "create", "--one-moment", "--to", text(to)]);
+    demand(&demanded(&first), 0, &["all groups are of one moment"]);
+
+    take_pins(&cluster);
     demand(&demanded(&second), 4, &["M187", "can pin 1"]);
     assert!(!second.exists());
-    pin_all();
-    let saved = json(&cluster, &["backup", "create", "--to", text(&second)]);
+    take_pins(&cluster);
+    let accepted = ["backup", "create", "--any-moment", "--to", text(&second)];
+    let saved = json(&cluster, &accepted);
     assert_eq!(saved["one_moment"], false);
     assert!(
         saved["keyspaces"][0]["groups"][1]["state_hash"].is_string(),
@@ -384,6 +396,30 @@ fn without_pins_for_all_groups_they_are_saved_one_by_one_unless_one_moment_is_de
         0,
         &["saved one by one", "can pin 1"],
     );
+    demand_restore_needs_any_moment(&cluster, &second);
+    take_pins(&cluster);
+    let pruning = cluster.operator(&["backup", "create", "--to", text(&folder), "--keep", "1"]);
+    demand(
+        &pruning,
+        10,
+        &["M188", "is verified", "newest of one moment"],
+    );
+    assert!(first.exists() && !second.exists());
+    assert_eq!(fs::read_dir(&folder).expect("it is ours").count(), 2);
+}
+
+fn demand_restore_needs_any_moment(cluster: &Cluster, backup: &Path) {
+    let restore = [
+        "restore",
+        "--from",
+        text(backup),
+        "--keyspace",
+        "kv",
+        "--as",
+        "copy",
+    ];
+    demand(&cluster.operator(&restore), 5, &["M182", "--any-moment"]);
+    cluster.succeeds(&[&restore[..], &["--any-moment"]].concat());
 }
 
 #[test]

@@ -55,7 +55,9 @@ fn the_backups_of_stopped_nodes_add_up_and_have_the_end_of_their_logs() {
         5,
         &["M182", "lacks some of its groups"],
     );
-    old.succeeds(&["restore", "--from", one, "--from", two, "--above", "0"]);
+    let both = ["restore", "--from", one, "--from", two, "--above", "0"];
+    demand(&old.operator(&both), 5, &["M182", "several backups"]);
+    old.succeeds(&[&both[..], &["--any-moment"]].concat());
     for key in keys {
         assert_eq!(old.succeeds(&["kv", "get", "kv", key]), key);
     }

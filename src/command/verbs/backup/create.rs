@@ -2,10 +2,11 @@
 //! from a running cluster, or from the files of a stopped node.
 
 use super::files::write_failure;
+use super::manifest::Manifest;
 use super::pacer::{self, Pacer};
 use super::running::Consistency;
 use super::target::Target;
-use super::{cluster_data, report, retention, running, stopped, stream};
+use super::{cluster_data, moment, report, retention, running, stopped, stream};
 use crate::terminal::{Console, Globals, Outcome, argument_value};
 use crate::verbs::inspect::StoppedNode;
 use clap::Args;
@@ -41,9 +42,12 @@ pub(super) struct Create {
     /// Most bytes per second to take from the cluster, such as 20MiB
     #[arg(long, value_name = "SIZE", value_parser = pacer::rate, conflicts_with = "data")]
     rate: Option<u64>,
-    /// Fail if the groups cannot be saved at one moment
+    /// Save nothing if the groups cannot be saved at one moment
     #[arg(long, conflicts_with = "data")]
     one_moment: bool,
+    /// Succeed even if the groups are saved one by one
+    #[arg(long, conflicts_with_all = ["data", "one_moment"])]
+    any_moment: bool,
 }
 
 impl Create {
@@ -101,24 +105,40 @@ impl Create {
         manifest.chosen.dedup();
         target.finish(&manifest, &mut pacer)?;
         drop(pacer);
-        if node.is_none() {
+        let verdict = match self.any_moment {
+            true => Ok(()),
+            false => moment::require_saved_together(&manifest),
+        };
+        // The cluster learns only of a successful backup, so that the alert about an overdue one can fire.
+        if node.is_none() && verdict.is_ok() {
             cluster_data::report_backup(console, globals, &manifest);
         }
         if is_stream {
             report::print_to_stderr(console, &manifest);
-            return Ok(Exit::Done);
+        } else {
+            self.prune_and_report(console, &path, &manifest)?;
         }
+        verdict.map(|()| Exit::Done)
+    }
+
+    /// Deletes old backups if `--keep` was given, and prints the report about the new backup at `path`.
+    fn prune_and_report(
+        &self,
+        console: &Console,
+        path: &Path,
+        manifest: &Manifest,
+    ) -> Result<(), Failure> {
         let pruned = self
             .keep
-            .map(|count| retention::prune(console, (&path, &manifest), count as usize))
+            .map(|count| retention::prune(console, (path, manifest), count as usize))
             .transpose();
         report::print(
             console,
-            &path,
-            &manifest,
+            path,
+            manifest,
             pruned.as_ref().ok().and_then(Option::as_deref),
         );
-        pruned.map(|_| Exit::Done).map_err(|error| {
+        pruned.map(drop).map_err(|error| {
             Failure::new(Code::BackupNotWritten)
                 .with("path", self.to.display())
                 .with(

@@ -38,6 +38,7 @@ mod import;
 mod import;
 mod job;
 mod manifest;
+mod moment;
 mod nodes;
 mod pacer;
 mod packing;

@@ -15,6 +15,7 @@ use super::era_floor::{self, EraFloor};
 use super::import::{self, Summary};
 use super::job::{RestoreJob, RestoredKeyspace};
 use super::manifest::{KeyLayout, Manifest};
+use super::moment;
 use super::nodes::NodeConnections;
 use super::pacer::{self, Pacer};
 use super::plan::{self, KeyspaceBackup};
@@ -31,7 +32,7 @@ use margay_json::Catalog;
 use margay_machine::Registry;
 use margay_node::runtime::resource_limits;
 use margay_wire::admin::backup::KeyspaceRestore;
-use margay_wire::admin::{Intent, KeyspaceCreate, Map, Spread};
+use margay_wire::admin::{Intent, Keyspace, KeyspaceCreate, Map, Spread};
 use serde::Serialize;
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -96,6 +97,9 @@ pub(crate) struct Restore {
     /// Keep the history of an etcd that was stopped at revision N
     #[arg(long, value_name = "N", conflicts_with = "above")]
     keep_revision: Option<u64>,
+    /// Accept groups that were not saved at one moment
+    #[arg(long)]
+    any_moment: bool,
     /// Groups that a stopped node did not have begin empty
     #[arg(long)]
     empty_if_missing: bool,
@@ -205,6 +209,9 @@ impl Restore {
             .map(|(job, _)| job);
         let new_jobs: Vec<&RestoreJob> = new_jobs.collect();
         require_capacity(&new_jobs, &nodes.map)?;
+        if !self.any_moment && !new_jobs.is_empty() {
+            moment::require_one_moment(jobs.iter().flat_map(|it| it.sources.iter().flatten()))?;
+        }
         self.require_era_floor(&new_jobs, &nodes.map)?;
         pacer.catch_signals();
         if let Some(EraFloor::Now(hour)) = self.above.filter(|_| !new_jobs.is_empty()) {
@@ -214,24 +221,8 @@ impl Restore {
         if let Some(warning) = taken_port_warning(&nodes.map, &names, globals.deadline()) {
             console.warn(&warning);
         }
-        let mut keyspaces = Vec::new();
-        for (job, existing) in jobs.iter().zip(existing) {
-            let restored = job.run(existing, &mut nodes, &mut pacer)?;
-            job.request_growth(console, &nodes.globals, &restored);
-            if jobs.len() > 1 && !restored.existed {
-                pacer.note(&format!("keyspace {} serves", restored.name));
-            }
-            if !restored.existed && !self.options.is_empty() {
-                alter_restored(
-                    console,
-                    &nodes.globals,
-                    catalog,
-                    &restored.name,
-                    &self.options,
-                )?;
-            }
-            keyspaces.push(restored);
-        }
+        let keyspaces =
+            self.run_jobs(&jobs, existing, &mut nodes, &mut pacer, (console, catalog))?;
         drop(pacer);
         for restored in keyspaces.iter().filter(|it| !it.empty_groups.is_empty()) {
             console.warn(&empty_groups_warning(restored));
@@ -249,6 +240,37 @@ impl Restore {
             etcd,
             cluster_data: Vec::new(),
         })
+    }
+
+    /// Restores the keyspaces one after the other. For each job, `existing` has the keyspace that an earlier run has
+    /// created, if there is one.
+    fn run_jobs(
+        &self,
+        jobs: &[RestoreJob],
+        existing: Vec<Option<Keyspace>>,
+        nodes: &mut NodeConnections,
+        pacer: &mut Pacer<'_>,
+        (console, catalog): (&Console, &Catalog),
+    ) -> Result<Vec<RestoredKeyspace>, Failure> {
+        let mut keyspaces = Vec::new();
+        for (job, existing) in jobs.iter().zip(existing) {
+            let restored = job.run(existing, nodes, pacer)?;
+            job.request_growth(console, &nodes.globals, &restored);
+            if jobs.len() > 1 && !restored.existed {
+                pacer.note(&format!("keyspace {} serves", restored.name));
+            }
+            if !restored.existed && !self.options.is_empty() {
+                alter_restored(
+                    console,
+                    &nodes.globals,
+                    catalog,
+                    &restored.name,
+                    &self.options,
+                )?;
+            }
+            keyspaces.push(restored);
+        }
+        Ok(keyspaces)
     }
 
     /// Fails if a keyspace comes from another cluster or from etcd, and the operator has not said how far its versions

@@ -38,8 +38,8 @@ pub(super) fn remove_leftovers(console: &Console, folder: &Path) {
 /// Deletes old backups so that `count` good ones remain, including `newest`. Returns the paths of the deleted backups.
 ///
 /// A backup is *good* if it is finished, matches its hashes, and has no defect (see `defect_of`). Only backups older
-/// than the retained good ones are deleted. Even then, a stopped node's backup stays if it has a group that the newer
-/// backups lack.
+/// than the retained good ones are deleted. Even then, the newest good backup of one moment stays, and so does a stopped
+/// node's backup that has a group that the newer backups lack.
 ///
 /// Deletes nothing if `newest` itself has a defect. Backups that `validate_older` rejects are neither counted nor
 /// deleted.
@@ -56,21 +56,28 @@ pub(super) fn prune(
     }
     let (mut deleted, mut failure, mut kept_count) = (Vec::new(), None, 1);
     let mut covered: BTreeSet<_> = groups_of(newest.1).collect();
+    let mut has_one_moment = newest.1.one_moment;
     for (path, other) in older_backups(console, newest)?.into_iter().rev() {
         let uncovered: BTreeSet<_> = groups_of(&other)
             .filter(|it| !covered.contains(it))
             .collect();
-        // Retain a stopped node's backup if it has a Raft group that the newer backups lack. The group may still exist,
-        // and merely have moved to another node.
-        let is_needed = other.stopped_node.is_some() && !uncovered.is_empty();
-        if kept_count < count || is_needed {
+        let is_good = defect_of(&other).is_none() && !is_partial(&path);
+        // A group that the newer backups of a stopped node lack may still exist, and merely have moved to another node.
+        let reason_to_retain = if other.stopped_node.is_some() && !uncovered.is_empty() {
+            Some("it has a group that the newer ones lack")
+        } else {
+            (is_good && other.one_moment && !has_one_moment)
+                .then_some("it is the newest of one moment")
+        };
+        if kept_count < count || reason_to_retain.is_some() {
             if !verify_retained(console, &path, &other)? {
                 continue;
-            } else if kept_count >= count {
-                warn_not_counted(console, &path, "it has a group that the newer ones lack");
-            } else if defect_of(&other).is_none() && !is_partial(&path) {
+            } else if let Some(reason) = reason_to_retain.filter(|_| kept_count >= count) {
+                warn_not_counted(console, &path, reason);
+            } else if is_good {
                 kept_count += 1;
             }
+            has_one_moment |= is_good && other.one_moment;
             covered.extend(uncovered);
             continue;
         }

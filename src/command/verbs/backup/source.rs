@@ -9,7 +9,7 @@ use super::pacer::AttemptError;
 use super::saved::{ChunkConsumer, ChunkSink};
 use margay_machine::{FrozenHost, Outline};
 use margay_types::GroupId;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
 /// The verified state of one group.
@@ -53,6 +53,14 @@ impl Source {
     pub(super) fn saved(&self) -> Option<&SavedGroup> {
         match &self.content {
             Content::Saved(_, saved) => Some(saved),
+            Content::Frozen(..) => None,
+        }
+    }
+
+    /// Returns the directory of the group's backup, or `None` for a state from etcd.
+    pub(super) fn directory(&self) -> Option<&Path> {
+        match &self.content {
+            Content::Saved(directory, _) => Some(directory),
             Content::Frozen(..) => None,
         }
     }

@@ -28,9 +28,9 @@ pub(super) const BACKUP_DAMAGED: Explanation = Explanation {
 pub(super) const BACKUP_UNFIT: Explanation = Explanation {
     meaning: "The backup is not damaged, but a newer version of Margay wrote it, or it needs a machine or a version of \
               one that the nodes lack. Or it comes from a stopped node that did not have all groups of a keyspace. Or \
-              it lacks the grants and settings that were asked for, or is a whole folder of backups. An import from \
-              etcd also reports this code, for example if etcd still uses the file, if the file lacks writes that are \
-              in the member's log, or if its revision differs from --keep-revision.",
+              its groups are not of one moment, it lacks the grants and settings that were asked for, or it is a whole \
+              folder of backups. An import from etcd also reports this code, for example if etcd still uses the file, \
+              if the file lacks writes that are in the member's log, or if its revision differs from --keep-revision.",
     danger: "None: nothing was changed.",
     done: "The command stopped before anything was created.",
     remedy: "Use a binary that has what the message names, on all nodes and for this command. Add the backups of \
@@ -103,8 +103,7 @@ pub(super) const NOT_ONE_MOMENT: Explanation = Explanation {
     danger: "There is no new backup. The cluster and older backups are as they were.",
     done: "The command removed what was written. No group holds its commands back any more.",
     remedy: "Remove the cause that the message names, and repeat the command. Or save fewer keyspaces with \
-        --keyspace. Without --one-moment the groups are saved one by one, and such a backup may have an effect in one \
-        group without its cause in another.",
+        --keyspace. Without --one-moment the groups are saved one by one (M188).",
     avoid: "Do not go without a backup because --one-moment fails.",
     concerns: &[
         "margay backup create",
@@ -112,4 +111,18 @@ pub(super) const NOT_ONE_MOMENT: Explanation = Explanation {
         "--one-moment",
         "--keyspace",
     ],
+};
+
+/// The backup was kept, although its groups were saved at different times.
+pub(super) const SAVED_ONE_BY_ONE: Explanation = Explanation {
+    meaning: "The backup is complete and verified, but its groups could not be saved at one moment. The message names \
+        the cause, and M187 lists the possible ones.",
+    danger: "One group may have a write whose cause another group lacks. `margay restore` therefore needs --any-moment \
+        to restore several of the groups.",
+    done: "The command kept the backup, but did not report it to the cluster as taken. With --keep, the newest backup \
+        of one moment stays too.",
+    remedy: "Remove the cause, and take another backup. Or save fewer keyspaces with --keyspace. If no group's data \
+        depends on another's, accept such backups with --any-moment.",
+    avoid: "Do not delete this backup before you have a newer one.",
+    concerns: &["margay backup create", "--any-moment", "--keyspace", "M187"],
 };

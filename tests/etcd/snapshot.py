@@ -119,10 +119,13 @@ def must_fail(what: str, margay: Margay, *words: str) -> str:
 def comes_in(options: argparse.Namespace, directory: Path) -> str:
     with Etcd(directory / "etcd", 1) as etcd, Margay(directory / "margay", options.binary, 0) as margay:
         member, file = etcd.doors[0], etcd.data / "etcd1/member/snap/db"
-        content = fill(member.address).content()
+        root = fill(member.address)
         said = must_fail("the db of a running etcd", margay, "--from", str(file))
         if "an etcd is using it" not in said:
             raise Wrong(f"the db of a running etcd is refused for another reason: {said}")
+        # etcd 3.4 records only the index of the last write that changed a key, so a later request looks like a loss.
+        root.call("kv/put", key=encoded("/last"))
+        content = root.content()
         member.stop()
         must_fail("a db of another revision", margay, "--from", str(file),
                   "--keep-revision", str(content["revision"] + 1))

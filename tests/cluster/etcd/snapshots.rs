@@ -206,19 +206,21 @@ fn a_snapshot_is_read_compressed_or_piped_or_its_packing_is_named() {
     }
 }
 
+/// Encodes a record of etcd's write-ahead log. The kind 2 is an entry, and 3 has the commit index.
+fn record(kind: u64, index: u64, request: &Message) -> Vec<u8> {
+    let entry = Message::default().with_number(3, index).with(4, request);
+    let mut bytes = Message::default().with_number(1, kind).with(3, entry).0;
+    let (length, padding) = (bytes.len() as u64, 3);
+    bytes.extend([0; 3]);
+    [
+        (length | (0x80 | padding) << 56).to_le_bytes().to_vec(),
+        bytes,
+    ]
+    .concat()
+}
+
 #[test]
 fn a_member_whose_log_is_ahead_of_its_file_is_refused() {
-    let record = |kind, index, request: &Message| {
-        let entry = Message::default().with_number(3, index).with(4, request);
-        let mut bytes = Message::default().with_number(1, kind).with(3, entry).0;
-        let (length, padding) = (bytes.len() as u64, 3);
-        bytes.extend([0; 3]);
-        [
-            (length | (0x80 | padding) << 56).to_le_bytes().to_vec(),
-            bytes,
-        ]
-        .concat()
-    };
     let (nothing, put) = (
         Message::default(),
         Message::default().with(4, "").with(100, ""),
@@ -250,6 +252,55 @@ fn a_member_whose_log_is_ahead_of_its_file_is_refused() {
         assert!(
             told.0 == is_read && told.1.contains(words),
             "{words}: {told:?}"
+        );
+    }
+}
+
+#[test]
+fn an_import_that_may_lose_data_of_etcd_needs_a_flag() {
+    let cluster = cluster(1);
+    let put = Message::default().with(4, "").with(100, "");
+    let v2 = Message::default().with(3, "/1/key");
+    let committed_put = [record(2, 900, &put), record(3, 900, &Message::default())].concat();
+    for (name, version, log, words) in [
+        ("elsewhere", "3.7", None, "member/wal is not beside"),
+        (
+            "doubtful",
+            "3.4",
+            Some(committed_put.clone()),
+            "if the member was killed",
+        ),
+        ("killed", "3.7", Some(committed_put), "as after a kill"),
+        ("v2", "3.7", Some(record(2, 901, &v2)), "API version 2"),
+    ] {
+        let member = cluster.directory().join(name).join("member");
+        for folder in ["snap", "wal"] {
+            std::fs::create_dir_all(member.join(folder)).unwrap();
+        }
+        // A member's file is a snapshot without the hash at its end.
+        let snapshot = std::fs::read(real(version)).unwrap();
+        std::fs::write(member.join("snap/db"), &snapshot[..snapshot.len() - 32]).unwrap();
+        if let Some(log) = log {
+            std::fs::write(member.join("wal/0.wal"), log).unwrap();
+        }
+        let restore = |options: &[&str]| {
+            let restore = ["restore", "--from", text(&member), "--keyspace", name];
+            let output = cluster.operator(&[&restore[..], options].concat());
+            let said = String::from_utf8_lossy(&output.stderr);
+            assert!(said.contains(words), "{name}: {said}");
+            output.status.code()
+        };
+        assert_eq!(restore(&["--above", "0"]), Some(5), "{name}");
+        if name == "killed" {
+            assert_eq!(
+                restore(&["--accept-loss", "--keep-revision", "208"]),
+                Some(5)
+            );
+        }
+        assert_eq!(
+            restore(&["--accept-loss", "--above", "0"]),
+            Some(0),
+            "{name}"
         );
     }
 }

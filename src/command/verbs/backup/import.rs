@@ -1,6 +1,7 @@
 //! Imports an etcd database file as the source of a restore. The file is either a snapshot, or the `db` file of a
 //! stopped etcd member. Its content is converted in memory into the state of one Margay Raft group.
 
+use super::import_losses::{Loss, Tolerance};
 use super::source::{Content, Source};
 use crate::terminal::{Console, counted, rough_size};
 use margay_doors::etcd::{AppliedIndex, ImportedSnapshot, MemberLog, SnapshotError, SnapshotFile};
@@ -12,9 +13,6 @@ use std::fs::{File, TryLockError};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use xxhash_rust::xxh3::Xxh3;
-
-const V2_KEYS_WARNING: &str =
-    "warning: clients of this etcd have used API version 2, whose keys are not imported";
 
 /// A summary of an etcd file, for the JSON and text output.
 #[derive(Serialize)]
@@ -96,7 +94,7 @@ pub(super) fn file_of(path: &Path) -> Option<PathBuf> {
 
 /// Reads the complete file, and prints a summary of its content.
 pub(super) fn verify(console: &Console, path: &Path) -> Result<(), Failure> {
-    let (_, summary) = import(console, path, true)?;
+    let (_, summary) = import(console, path, true, Tolerance::AllButMissingWrites)?;
     console.result(&summary, |it| {
         format!(
             "{} is a whole file of etcd: {}",
@@ -123,7 +121,7 @@ pub(in crate::verbs) fn preview_import(
             .applied()
             .and_then(|it| MemberLog::read_for_db(path, it).ok()?);
         if log.is_some_and(|it| it.has_v2_keys) {
-            console.warn(V2_KEYS_WARNING);
+            console.warn(&format!("warning: {}", Loss::V2Keys.reason()));
         }
         file.import(true)
     };
@@ -137,12 +135,19 @@ pub(in crate::verbs) fn preview_import(
 ///
 /// `kept_revision` is the value of `--keep-revision`, with which the user states the last revision of the stopped etcd.
 /// If it is given, the import preserves etcd's revision and history, and fails if the file has a different revision.
+/// `accepts_loss` is the value of `--accept-loss`.
 pub(super) fn read(
     console: &Console,
     path: &Path,
     kept_revision: Option<u64>,
+    accepts_loss: bool,
 ) -> Result<(Source, Summary), Failure> {
-    let (imported, summary) = import(console, path, kept_revision.is_some())?;
+    let tolerance = match (accepts_loss, kept_revision) {
+        (false, _) => Tolerance::Nothing,
+        (true, Some(_)) => Tolerance::AllButMissingWrites,
+        (true, None) => Tolerance::All,
+    };
+    let (imported, summary) = import(console, path, kept_revision.is_some(), tolerance)?;
     if let Some(wanted) = kept_revision.filter(|it| *it != imported.revision) {
         let found = imported.revision;
         let reason = format!("it has revision {found}, and --keep-revision names {wanted}");
@@ -151,7 +156,7 @@ pub(super) fn read(
             .with("reason", reason)
             .with("changed", "nothing")
             .remedy("name the last revision of the source, and a file that has it, or clients would miss changes;")
-            .remedy("or leave out --keep-revision, so that they read again"));
+            .remedy("or give --above instead of --keep-revision, so that they read again"));
     }
     let mut sink = MeasuringSink::default();
     imported.state.encode_to(&mut sink);
@@ -171,12 +176,13 @@ pub(super) fn read(
     ))
 }
 
-/// Checks an etcd file, converts it, and summarises it. Fails if a running etcd has locked the file. `keeps_revision`
-/// says whether etcd's revision and history are preserved.
+/// Checks an etcd file, converts it, and summarises it. Fails if a running etcd has locked the file, or if the import
+/// may lose more than `tolerance` allows. `keeps_revision` says whether etcd's revision and history are preserved.
 fn import(
     console: &Console,
     path: &Path,
     keeps_revision: bool,
+    tolerance: Tolerance,
 ) -> Result<(ImportedSnapshot, Summary), Failure> {
     let file = File::open(path).map_err(|error| import_failure(path, &error.into()))?;
     // etcd locks the file for as long as it runs. On a file system without locks, a running etcd is not detected.
@@ -187,15 +193,15 @@ fn import(
             .remedy("stop that etcd, or take a snapshot: etcdctl snapshot save FILE"));
     }
     let file = SnapshotFile::open(file).map_err(|error| import_failure(path, &error))?;
-    if let Some(applied) = file.applied() {
-        check_against_wal(console, path, applied)?;
-    }
+    let mut losses = match file.applied() {
+        Some(applied) => losses_of_member(console, path, applied)?,
+        None => Vec::new(),
+    };
     let it = file
         .import(keeps_revision)
         .map_err(|error| import_failure(path, &error))?;
-    if it.was_corrupt {
-        console.warn("warning: this etcd had the alarm CORRUPT: its members differ, and this one may be the wrong one");
-    }
+    losses.extend(it.was_corrupt.then_some(Loss::Corrupt));
+    tolerance.check(console, path, &losses)?;
     let summary = Summary {
         file: path.display().to_string(),
         revision: it.revision,
@@ -214,40 +220,16 @@ fn import(
     Ok((it, summary))
 }
 
-/// Checks the `db` file of an etcd member against the member's write-ahead log. Fails if the log has writes that the
-/// file certainly lacks, or cannot be read. A missing log, or writes that the file may lack, cause only a warning.
-fn check_against_wal(console: &Console, path: &Path, applied: AppliedIndex) -> Result<(), Failure> {
+/// Compares the `db` file of an etcd member with the member's write-ahead log. Fails if the log cannot be read.
+fn losses_of_member(
+    console: &Console,
+    path: &Path,
+    applied: AppliedIndex,
+) -> Result<Vec<Loss>, Failure> {
     console.warn("warning: the file has no hash, as the db of a member. A changed byte in a value goes unnoticed");
-    let log = MemberLog::read_for_db(path, applied);
-    let Some(log) =
-        log.map_err(|error| import_failure(&path.with_file_name("../wal"), &error.into()))?
-    else {
-        console.warn("warning: member/wal is not beside it. If the member was killed, the file lacks its last writes");
-        return Ok(());
-    };
-    if log.doubtful_writes > 0 {
-        let writes = counted(log.doubtful_writes, "write");
-        console.warn(&format!(
-            "warning: the member's log is {writes} ahead of this file. If it was killed, the import loses them.\n\
-             Unless you know that it stopped cleanly, start etcd, put any key, and stop it with SIGTERM"
-        ));
-    }
-    if log.has_v2_keys {
-        console.warn(V2_KEYS_WARNING);
-    }
-    if log.missing_writes == 0 {
-        return Ok(());
-    }
-    let writes = counted(log.missing_writes, "write");
-    Err(Failure::new(Code::BackupUnfit)
-        .with("file", path.display())
-        .with(
-            "reason",
-            format!("the member's log is {writes} ahead of this file, as after a kill"),
-        )
-        .with("changed", "nothing")
-        .remedy("start the members of etcd, put any key, and stop them with SIGTERM;")
-        .remedy("or take a snapshot while they run: etcdctl snapshot save FILE"))
+    let log = MemberLog::read_for_db(path, applied)
+        .map_err(|error| import_failure(&path.with_file_name("../wal"), &error.into()))?;
+    Ok(Loss::of_member(log.as_ref()))
 }
 
 fn import_failure(path: &Path, error: &SnapshotError) -> Failure {

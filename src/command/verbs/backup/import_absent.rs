@@ -28,10 +28,15 @@ pub(super) fn file_of(path: &Path) -> Option<PathBuf> {
 }
 
 pub(super) fn verify(console: &Console, path: &Path) -> Result<(), Failure> {
-    read(console, path, None).map(drop)
+    read(console, path, None, false).map(drop)
 }
 
-pub(super) fn read(_: &Console, path: &Path, _: Option<u64>) -> Result<(Source, Summary), Failure> {
+pub(super) fn read(
+    _: &Console,
+    path: &Path,
+    _: Option<u64>,
+    _: bool,
+) -> Result<(Source, Summary), Failure> {
     Err(Failure::new(Code::BackupUnfit)
         .with("file", path.display())
         .with(

@@ -36,6 +36,8 @@ mod import;
 #[cfg(not(feature = "etcd"))]
 #[path = "import_absent.rs"]
 mod import;
+#[cfg(feature = "etcd")]
+mod import_losses;
 mod job;
 mod manifest;
 mod moment;

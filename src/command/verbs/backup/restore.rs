@@ -97,6 +97,9 @@ pub(crate) struct Restore {
     /// Keep the history of an etcd that was stopped at revision N
     #[arg(long, value_name = "N", conflicts_with = "above")]
     keep_revision: Option<u64>,
+    /// Import a file that may lack some of etcd's data
+    #[arg(long)]
+    accept_loss: bool,
     /// Accept groups that were not saved at one moment
     #[arg(long)]
     any_moment: bool,
@@ -307,7 +310,8 @@ impl Restore {
                 ));
             }
             let nodes = NodeConnections::discover(globals)?;
-            let (source, summary) = import::read(console, &file, self.keep_revision)?;
+            let (source, summary) =
+                import::read(console, &file, self.keep_revision, self.accept_loss)?;
             let name = self.keyspace.first().map_or("etcd", String::as_str);
             let backup = KeyspaceBackup::imported(name, summary.voters());
             let job = self.build_job(backup, vec![Some(source)], &nodes)?;

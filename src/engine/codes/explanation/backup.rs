@@ -30,7 +30,7 @@ pub(super) const BACKUP_UNFIT: Explanation = Explanation {
               one that the nodes lack. Or it comes from a stopped node that did not have all groups of a keyspace. Or \
               its groups are not of one moment, it lacks the grants and settings that were asked for, or it is a whole \
               folder of backups. An import from etcd also reports this code, for example if etcd still uses the file, \
-              if the file lacks writes that are in the member's log, or if its revision differs from --keep-revision.",
+              if the file may lack data that etcd has acknowledged, or if its revision differs from --keep-revision.",
     danger: "None: nothing was changed.",
     done: "The command stopped before anything was created.",
     remedy: "Use a binary that has what the message names, on all nodes and for this command. Add the backups of \

@@ -379,6 +379,10 @@ fn groups_that_are_saved_one_by_one_are_kept_but_are_no_success() {
     let demanded =
         |to: &Path| cluster.operator(&["backup", "create", "--one-moment", "--to", text(to)]);
     demand(&demanded(&first), 0, &["all groups are of one moment"]);
+    for file in fs::read_dir(&first).expect("it was made") {
+        let metadata = file.and_then(|it| it.metadata()).expect("it is ours");
+        assert_eq!(metadata.permissions().mode() & 0o777, 0o600);
+    }
 
     take_pins(&cluster);
     demand(&demanded(&second), 4, &["M187", "can pin 1"]);

@@ -12,6 +12,7 @@ use std::cell::Cell;
 use std::fmt::Display;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, BufWriter, Read, Write};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use xxhash_rust::xxh3::Xxh3;
@@ -27,6 +28,18 @@ pub(super) fn write_failure(path: &Path, reason: impl Display) -> Failure {
         .with("path", path.display())
         .with("reason", reason)
         .remedy("name a new directory with --to, on a disk that has room and can be written")
+}
+
+/// Creates or truncates a file of a backup. Only its owner gets access, so that it stays private even if it is copied
+/// out of its directory.
+pub(super) fn create_private(path: &Path) -> io::Result<File> {
+    let mut options = File::options();
+    options
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .mode(0o600)
+        .open(path)
 }
 
 /// A file writer that counts and hashes the bytes that it writes.
@@ -63,7 +76,7 @@ pub(super) struct Writer {
 impl Writer {
     /// Creates the file, or truncates it if an earlier attempt has left it behind.
     pub(super) fn create(path: PathBuf) -> Result<Self, Failure> {
-        let encoder = File::create(&path).and_then(|file| {
+        let encoder = create_private(&path).and_then(|file| {
             let hashing_writer = HashingWriter {
                 file,
                 hash: Box::default(),

@@ -9,7 +9,7 @@
 //! A *streamed* backup goes to standard output as a tar archive. Its directory is temporary, only stages the files, and
 //! is never renamed.
 
-use super::files::{Writer, write_failure};
+use super::files::{Writer, create_private, write_failure};
 use super::manifest::{MANIFEST, MANIFEST_HASH, Manifest, SavedGroup, ballots_of, format_hash};
 use super::pacer::{Pacer, SHORT_PAUSE};
 use super::stream::{ArchiveWriter, is_backup_file_name};
@@ -225,7 +225,7 @@ impl Target {
     ) -> Result<(), Failure> {
         for (name, bytes) in manifest.files() {
             let path = self.partial.join(name);
-            let written = File::create(&path)
+            let written = create_private(&path)
                 .and_then(|mut it| it.write_all(&bytes).and_then(|()| it.sync_all()));
             written.map_err(|error| write_failure(&path, error))?;
             self.stream.iter().try_for_each(|it| it.send(&path))?;

@@ -3,7 +3,7 @@
 
 use crate::harness::{
     Cluster, Load, Node, Queue, Shape, Verb, after, bytes_below, eventually, is_root, name_spaces,
-    pass, replica, skip, take_turn_alone, text,
+    node_on, pass, replica, skip, take_turn_alone, text,
 };
 use margay_types::GroupId;
 use margay_wire::admin::SpaceMark;
@@ -202,6 +202,46 @@ fn a_command_keeps_its_lock_while_the_disk_is_full() {
     pass(Duration::from_secs(5));
     holder.signal(Signal::USR1);
     holder.demand_exit(42);
+}
+
+/// Starts a new node with segments of 4 MiB on a disk in memory, and gives it the keyspace `kv`.
+fn new_node_on_disk(mebibytes: u32) -> Option<Cluster> {
+    let mut cluster = Cluster::blank(0);
+    let mut node = node_on(&cluster.directory().join("n1"));
+    fs::create_dir(node.data()).expect("the directory is ours");
+    let mount =
+        format!(r#"mount -t tmpfs -o size={mebibytes}m none "$0" && "$1" format --data "$0""#);
+    node.start_through([name_spaces(&["--mount"])?, after(&mount, text(node.data()))].concat());
+    node.add_setting("log.segment_bytes=4MiB");
+    node.start();
+    let address = node.address();
+    cluster.nodes.push(node);
+    cluster.succeeds(&["bootstrap", "--name", "new", "--nodes", &address]);
+    cluster.succeeds(&["keyspace", "create", "kv", "--machine", "map"]);
+    Some(cluster)
+}
+
+/// Puts large values until the log stays full, and deletes `1 / divisor` of them. Then a put must succeed again.
+fn demand_recovery_by_deleting(cluster: &Cluster, divisor: usize) {
+    let value = cluster.directory().join("value");
+    fs::write(&value, vec![7; 900_000]).expect("the directory is ours");
+    let is_put = |key: usize| {
+        let put = ["kv", "put", "kv", &key.to_string(), "--file", text(&value)];
+        cluster.operator_within(&put, "2s").status.success()
+    };
+    let is_full = |key| !is_put(key) && space(&cluster.nodes[0]) != Ok(SpaceMark::Free);
+    let count = (0..200).position(is_full).expect("the disk is small");
+    for key in 0..count / divisor {
+        cluster.operator(&["kv", "delete", "kv", &key.to_string()]);
+    }
+    eventually("a put", || is_put(0).then_some(()).ok_or(count));
+}
+
+#[test]
+fn a_new_node_recovers_from_a_full_disk_by_deleting_half_of_its_data() {
+    if let Some(cluster) = new_node_on_disk(96) {
+        demand_recovery_by_deleting(&cluster, 2);
+    }
 }
 
 /// Nothing else on the disk goes: the room comes from the items.

@@ -1,7 +1,6 @@
 """Nodes whose disks are filled by one large state."""
 
 import itertools
-import os
 import time
 from concurrent.futures import ThreadPoolExecutor
 
@@ -14,7 +13,6 @@ WRITERS = 30
 
 
 def disks(rig: Rig) -> None:
-    os.environ["MARGAY_LOG_RESERVE_CHECKPOINTS"] = "true"
     for name in "n1", "n2", "n3":
         rig.format_on_small_disk(name, DISK_BYTES)
     rig.form(4096 * MIB)

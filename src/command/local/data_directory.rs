@@ -14,6 +14,7 @@
 //!   <data>/lock                     locked by the process that uses the directory
 //!   <data>/lock.*                   marks the directory as in use, for file systems whose locks are per mount
 //!   <data>/probe                    a temporary file that tests the disk when a server starts
+//!   <data>/reserves-checkpoints     the logs reserve disk space for checkpoints, unless a setting says otherwise
 //!   <data>/contacted-by-member      a cluster has contacted this blank node, so it must not start a new one
 //!   <data>/creates-store            the node may create an empty store while its cluster is first formed
 //!   <data>/opened-store             names the store for which the door was last started
@@ -25,7 +26,7 @@
 //!   <data>/lost+found               belongs to the file system, if the directory is a mount point
 //! ```
 //!
-//! The files from `contacted-by-member` to `port-taken-<port>` are updated through a temporary `NAME.new`, which a
+//! The files from `reserves-checkpoints` to `port-taken-<port>` are updated through a temporary `NAME.new`, which a
 //! crash can leave behind.
 //!
 //! Any other file is *foreign*, for example a core dump, notes or `nohup.out`. Foreign files are reported at each
@@ -49,6 +50,8 @@ pub(crate) const UNFINISHED_FILE: &str = "manifest.new";
 /// The file with which the runtime tests the disk. An interrupted start leaves it behind, and the next start overwrites
 /// it.
 const PROBE_FILE: &str = "probe";
+/// The file that records that the logs have reserved disk space for checkpoints since they were created.
+pub(super) const RESERVES_CHECKPOINTS_FILE: &str = "reserves-checkpoints";
 /// The file that records that a cluster contacted this node while the node was blank. It names that cluster.
 pub(crate) const CONTACTED_FILE: &str = "contacted-by-member";
 /// The file that permits the node to create an empty store while its cluster is first formed. `StorePermit` writes and
@@ -186,6 +189,7 @@ pub(super) fn is_expected_entry(name: &str) -> bool {
         || name == LOCK_FILE
         || name == PROBE_FILE
         || [
+            RESERVES_CHECKPOINTS_FILE,
             CONTACTED_FILE,
             CREATES_STORE_FILE,
             OPENED_STORE_FILE,

@@ -4,6 +4,7 @@
 
 pub(crate) mod capacity;
 pub(crate) mod certificates;
+pub(crate) mod checkpoint_reserve;
 pub(crate) mod data_directory;
 pub(crate) mod door;
 pub(crate) mod exposure;

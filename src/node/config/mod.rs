@@ -124,8 +124,8 @@ pub struct LogConfig {
     /// emergencies.
     pub spares: u64,
     /// `log.reserve_checkpoints`: whether disk space is reserved for the next checkpoints (snapshots of the machines'
-    /// states).
-    pub reserves_checkpoints: bool,
+    /// states). `None` stands for `auto`, which a starting node resolves from its data directory.
+    pub reserves_checkpoints: Option<bool>,
 }
 
 impl LogConfig {
@@ -138,7 +138,7 @@ impl LogConfig {
             writes_in_flight: count(self.in_flight_writes),
             write_interval_ns: self.write_interval_us * 1_000,
             spares: count(self.spares),
-            reserves_checkpoints: self.reserves_checkpoints,
+            reserves_checkpoints: self.reserves_checkpoints.unwrap_or(true),
             ..LogOptions::default()
         }
     }
@@ -206,7 +206,7 @@ impl Config {
         let segment_bytes =
             layers.value(&setting::SEGMENT_BYTES, value::block_aligned_size, problems);
         let spares = layers.value(&setting::SPARES, value::number, problems);
-        let reserves = layers.value(&setting::RESERVE_CHECKPOINTS, value::boolean, problems);
+        let reserves = layers.value(&setting::RESERVE_CHECKPOINTS, value::auto_boolean, problems);
         let memory_limit_bytes = layers.value(&setting::MEMORY_LIMIT, value::memory, problems);
         let timeout_ms = layers.value(&setting::ELECTION_TIMEOUT_MIN, value::number, problems);
         let security = SecurityConfig::read(layers, data.as_deref(), problems);

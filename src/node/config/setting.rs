@@ -261,11 +261,12 @@ pub(super) const SPARES: Setting = Setting {
 
 pub(super) const RESERVE_CHECKPOINTS: Setting = Setting {
     key: "log.reserve_checkpoints",
-    default: Some("false"),
+    default: Some("auto"),
     range: None,
-    unit: "true or false",
+    unit: "auto, true or false",
     description: "whether each shard keeps disk space for a checkpoint of all its states, so that deleting always \
-                  frees space; states are then refused growth at about half of the disk",
+                  frees space; states are then refused growth at about half of the disk; auto does so unless the \
+                  data directory was first started without it, as before release 0.2",
     restart: Restart::Needed,
 };
 

@@ -50,6 +50,17 @@ pub(super) fn boolean(_: &Setting, text: &str) -> Result<bool, String> {
         .map_err(|_| "it must be true or false".to_owned())
 }
 
+/// Parses `true` or `false`. Returns `None` for `auto`.
+pub(super) fn auto_boolean(_: &Setting, text: &str) -> Result<Option<bool>, String> {
+    match text.trim() {
+        "auto" => Ok(None),
+        other => other
+            .parse()
+            .map(Some)
+            .map_err(|_| "it must be auto, true or false".to_owned()),
+    }
+}
+
 /// Parses a size in bytes, which must be within the setting's range and a multiple of `BLOCK_BYTES`.
 pub(super) fn block_aligned_size(setting: &Setting, text: &str) -> Result<u64, String> {
     let bytes = check_range(setting, size(text)?)?;

@@ -27,6 +27,7 @@ mod store_permit;
 mod wait_logger;
 
 use crate::local::capacity::ShardPlan;
+use crate::local::checkpoint_reserve;
 use crate::local::data_directory::require_formatted;
 use crate::local::identity::{self, fixed_shard_count};
 use crate::local::placement::contention_warning;
@@ -189,7 +190,7 @@ impl PreparedNode {
     /// cores.
     fn prepare(
         console: &Console,
-        config: Config,
+        mut config: Config,
         cores: &HostCores,
         signals: Signals,
     ) -> Result<Self, Failure> {
@@ -204,6 +205,9 @@ impl PreparedNode {
         if let Some(shortage) = plan.disk_error {
             return Err(shortage.into_failure(&config.cores));
         }
+        let (setting, is_first_start) = (config.log.reserves_checkpoints, node.logs.is_empty());
+        let reserves = checkpoint_reserve::decide(&config.data, setting, is_first_start);
+        config.log.reserves_checkpoints = Some(reserves);
         if let Some(reason) = plan.reduction_notice {
             tracing::warn!(code = %Code::FewerShards, "{reason}");
         }

@@ -128,11 +128,11 @@ pub(super) const KEPT_ENTRIES_LOST: Explanation = Explanation {
 pub(super) const LITTLE_HEADROOM: Explanation = Explanation {
     meaning: "The states of this shard are almost as large as the free space of its disk, or larger. Old entries are \
               freed only after a checkpoint of the whole state has been written beside them.",
-    danger: "Once no checkpoint fits, the log only grows, and the disk fills (M212). Then nearly all of the state must \
-             be deleted, or the disk must grow. With `log.reserve_checkpoints`, growth is refused before that.",
+    danger: "Once no checkpoint fits, growth is refused (M212). A node without `log.reserve_checkpoints` fills its \
+             disk instead. Then nearly all of the state must be deleted, or the disk must grow.",
     done: "The node takes checkpoints early, while they fit.",
-    remedy: "Delete data, move groups to other nodes, or enlarge the disk, to five times the states if you can. Set \
-             `log.reserve_checkpoints = true`. After deleting from a `kv`, run `margay kv compact`.",
+    remedy: "Delete data, move groups to other nodes, or enlarge the disk, to five times the states if you can. After \
+             deleting from a `kv`, run `margay kv compact`.",
     avoid: "Do not wait for M212: deleting frees space only while a checkpoint of the rest fits.",
     concerns: &[
         "margay status",

@@ -2,7 +2,7 @@
 //!
 //! Old log entries are freed only after a checkpoint has replaced them, and the checkpoint is written to the same log
 //! while those entries are still there. So a log that lacks the space for its next checkpoints cannot shrink. To avoid
-//! that, a checkpoint may be taken *early*, while it still fits. With the setting `log.reserve_checkpoints`, the log
+//! that, a checkpoint may be taken *early*, while it still fits. Unless `log.reserve_checkpoints` is off, the log
 //! also keeps a *reserve* of free space for its next checkpoints.
 
 use crate::limits::RESERVE_SEGMENTS;

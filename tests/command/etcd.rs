@@ -80,15 +80,11 @@ fn a_keyspace_of_another_kind_or_a_missing_one_is_refused() {
         ]);
         run.fails_with(5, &["M262", words, "--keyspace"]);
     }
-    let run = margay(&[
-        "etcd",
-        "--listen",
-        "127.0.0.1:0",
-        "--no-create",
-        "-e",
-        &endpoints,
-    ]);
-    run.fails_with(5, &["M262", "it is missing", "keyspace create etcd"]);
+    let door = ["etcd", "--listen", "127.0.0.1:0", "-e", &endpoints];
+    for more in [&[][..], &["--no-create"]] {
+        let run = margay(&[&door[..], more].concat());
+        run.fails_with(5, &["M262", "it is missing", "--create", "margay restore"]);
+    }
 }
 
 #[test]

@@ -59,7 +59,7 @@ def lint(address: str) -> int:
 
 def judge(options: argparse.Namespace, directory: Path) -> str:
     with Margay(directory, options.binary, 0) as store:
-        store.open_doors([new_address()], "--quota-backend-bytes", "16MiB")
+        store.open_doors([new_address()], "--create", "--quota-backend-bytes", "16MiB")
         door, prometheus = store.doors[0], start_prometheus(store)
         client = Client(door.address)
 

@@ -17,7 +17,7 @@ AWAY_SECONDS = 2
 def judge(options: argparse.Namespace, directory: Path) -> str:
     with Etcd(directory, 3) if options.etcd else Margay(directory, options.binary, 0) as store:
         if isinstance(store, Margay):
-            store.open_doors([new_address()], "--memory-budget", f"{BUDGET_MIB}MiB")
+            store.open_doors([new_address()], "--create", "--memory-budget", f"{BUDGET_MIB}MiB")
         door, watchers, peak = store.doors[0], options.leases * 2 // 5, 0
         command: Words = [JUDGE, "crowd", f"-leases={options.leases}", f"-watchers={watchers}", door.address]
         client = Process(command, stdin=subprocess.PIPE, stderr=subprocess.STDOUT)

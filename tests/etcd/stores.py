@@ -136,7 +136,7 @@ class Margay(Store):
     def form(self) -> None:
         nodes = ",".join(self.add_node().address for _ in range(3))
         eventually("a cluster", lambda: bootstrap(verbs_of(self.binary, nodes, seconds=120), "judges", nodes))
-        self.open_doors([new_address() for _ in range(self.door_count)])
+        self.open_doors([new_address() for _ in range(self.door_count)], "--create")
 
     def open_doors(self, addresses: list[str], *flags: str) -> None:
         urls = ",".join(f"http://{address}" for address in addresses)

@@ -88,8 +88,8 @@ class Rig:
             self.start_node(name, cap_bytes)
         self.endpoints = ",".join(map(self.address, self.nodes))
         bootstrap(self.verb, "pressure", self.endpoints)
-        for verb in "etcd", "gateway":
-            self.start(verb, [verb, "--listen", self.address(verb), "-e", self.address("n1")], 1024 * MIB)
+        for verb, *flags in ("etcd", "--create"), ("gateway",):
+            self.start(verb, [verb, *flags, "--listen", self.address(verb), "-e", self.address("n1")], 1024 * MIB)
 
     def _post(self, name: str, path: str, body: Json) -> tuple[int, Json]:
         response, text = exchange(self.address(name), path, json.dumps(body), 60)

@@ -43,7 +43,8 @@ def door(binaries: str) -> Iterator[str]:
     with tempfile.TemporaryDirectory(prefix="margay-peers-") as directory:
         cluster, [address] = Cluster(options, Path(directory)), addresses(1)
         try:
-            with running(lambda _: [[cluster.margay, "etcd", "--listen", address, "-e", cluster.endpoints]]):
+            words = [cluster.margay, "etcd", "--create", "--listen", address, "-e", cluster.endpoints]
+            with running(lambda _: [words]):
                 ask(address, "maintenance/status", {})
                 yield address
         finally:

@@ -58,7 +58,7 @@ impl Door {
         door
     }
 
-    /// Does not wait.
+    /// Does not wait. The door creates its store, unless `options` has `--no-create`.
     pub(super) fn spawn(cluster: &Cluster, endpoints: &[String], options: &[&str]) -> Self {
         let (http, parent) = (Http::draw(), std::process::id().to_string());
         let mut command = margay(&["--parent", &parent, "etcd", "--listen", &http.address]);
@@ -66,6 +66,7 @@ impl Door {
             .args(["--progress-interval", "100ms", "--threads", "3"])
             .args(options);
         command.args(["-e", &endpoints.join(",")]);
+        command.args((!options.contains(&"--no-create")).then_some("--create"));
         let process = Verb::of(cluster, command);
         Self { process, http }
     }

@@ -117,7 +117,7 @@ impl DevDoor {
         let thread = match api {
             #[cfg(feature = "etcd")]
             Api::Etcd => {
-                let door = etcd::open(&etcd::options::DoorOptions::default(), None, &globals)?;
+                let door = etcd::open(&etcd::options::DoorOptions::creating(), None, &globals)?;
                 thread.spawn(move || door.serve(listener, should_stop))
             }
             Api::Gateway => {

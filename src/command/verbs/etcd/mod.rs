@@ -2,7 +2,7 @@
 //! foreground until it is asked to stop.
 //!
 //! ```text
-//!   bind addresses ──> reach the cluster ──> find or create the keyspace ──> connect ──> report ready ──> serve
+//!   bind addresses ──> reach the cluster ──> find the keyspace ──> connect ──> report ready ──> serve
 //! ```
 //!
 //! The addresses are bound first, so that a door that cannot listen creates no keyspace.
@@ -116,8 +116,8 @@ fn warn_of_etcd_variables() {
     }
 }
 
-/// Creates a door that is connected to its keyspace but does not serve yet. Creates the keyspace if it is missing,
-/// unless `--no-create` is given.
+/// Creates a door that is connected to its keyspace but does not serve yet. With `--create`, creates the keyspace
+/// if it is missing.
 ///
 /// # Errors
 /// Fails if the cluster does not answer, or if the keyspace is missing or unsuitable for a door.
@@ -127,7 +127,7 @@ pub(super) fn open(
     globals: &Globals,
 ) -> Result<Door, Failure> {
     let (keyspace, budget) = (options.keyspace(), options.admission.set_up_limits());
-    if store::ensure(globals, keyspace, !options.no_create)? {
+    if store::ensure(globals, keyspace, options.create)? {
         tracing::info!(keyspace, machine = store::MACHINE, "created the keyspace");
     }
     let write_bytes = budget.bytes() / WRITE_DIVISOR;

@@ -1,6 +1,6 @@
 //! Defines the command-line options of a door (a proxy that serves etcd's API). The subcommands `etcd` and
 //! `generate systemd --etcd` take them, and so does a node's setting `etcd.options`. `dev --etcd` runs its door with
-//! their defaults.
+//! `--create` alone.
 
 use crate::local::door::{self, Admission, address};
 use crate::terminal::argument_value;
@@ -37,13 +37,17 @@ pub(crate) struct DoorOptions {
     #[arg(long, hide = true, value_name = "NUMBER")]
     pub(super) node: Option<u16>,
 
-    /// Keyspace to serve; created if it is missing [default: etcd]
+    /// Keyspace to serve [default: etcd]
     #[arg(long, value_name = "NAME", value_parser = argument_value::name)]
     keyspace: Option<String>,
 
-    /// Fail if the keyspace is missing, as it is before a restore
+    /// Create the keyspace if it is missing, and serve it empty
     #[arg(long)]
-    pub(super) no_create: bool,
+    pub(super) create: bool,
+
+    /// Fail if the keyspace is missing, which is the default
+    #[arg(long, hide = true, conflicts_with = "create")]
+    no_create: bool,
 
     /// URLs of all doors, this one first [default: as addressed]
     #[arg(long, value_name = "URL,..", value_delimiter = ',', value_parser = url)]
@@ -106,6 +110,14 @@ pub(crate) struct DoorOptions {
 }
 
 impl DoorOptions {
+    /// Returns the default options plus `--create`.
+    pub(crate) fn creating() -> Self {
+        Self {
+            create: true,
+            ..Self::default()
+        }
+    }
+
     pub(crate) fn keyspace(&self) -> &str {
         self.keyspace.as_deref().unwrap_or(KEYSPACE_DEFAULT)
     }
@@ -210,6 +222,7 @@ impl DoorOptions {
         let given = given.into_iter();
         let words = given.filter_map(|(flag, value)| Some(format!("{flag}={}", value?)));
         let flags = [
+            self.create.then_some("--create"),
             self.no_create.then_some("--no-create"),
             self.require_login.then_some("--require-login"),
             self.allow_stale_snapshot

@@ -1,4 +1,4 @@
-//! Finds the *store* of a door, and creates it if it is missing.
+//! Finds the *store* of a door, and creates it where that is safe or the operator asks for it.
 //!
 //! A door is a proxy that serves etcd's API, and its store is the keyspace that holds the data. A door either runs
 //! standalone (`ensure`), or as a child process of a node (`ensure_for_node`).
@@ -39,9 +39,11 @@ pub(super) fn ensure(globals: &Globals, name: &str, may_create: bool) -> Result<
         }
         return Err(Failure::new(Code::DoorWithoutStore)
             .with("keyspace", name)
-            .with("reason", "it is missing, and --no-create is given")
+            .with("reason", "it is missing")
+            .remedy("if the store has another name: margay keyspace list, and give it as --keyspace")
+            .remedy("if its data is in a backup or in etcd: margay restore --from PATH")
             .remedy(format!(
-                "restore it, or: margay keyspace create {name} --machine {MACHINE}"
+                "for an empty store, start once with --create, or: margay keyspace create {name} --machine {MACHINE}"
             )));
     }
     create(globals, &map, name, 0)
@@ -211,7 +213,7 @@ fn require_servable(keyspace: &Keyspace) -> Result<(), Failure> {
     Err(Failure::new(Code::DoorWithoutStore)
         .with("keyspace", &keyspace.name)
         .with("reason", reason)
-        .remedy("margay etcd --keyspace NAME   with a new name creates one that fits")
+        .remedy("margay etcd --keyspace NAME --create   with a new name creates one that fits")
         .remedy("the door of a node takes --keyspace in `etcd.options`"))
 }
 

@@ -17,12 +17,13 @@ use margay_tls::{Credentials, Files, Usage};
 use std::fmt::Display;
 
 /// The options that the node supplies, and that the operator therefore must not give.
-const RESERVED: [&str; 7] = [
+const RESERVED: [&str; 8] = [
     "--listen",
     "--endpoints",
     "-e",
     "--cluster",
     "--node",
+    "--create",
     "--no-create",
     "--parent-node",
 ];
@@ -146,7 +147,7 @@ impl ChildCommand {
             parent.argument(),
         ]);
         if self.etcd.is_some() {
-            arguments.extend(["--no-create".to_owned(), format!("--node={}", node.node)]);
+            arguments.push(format!("--node={}", node.node));
         }
         Ok(arguments)
     }

@@ -27,17 +27,19 @@ pub(super) const DOOR_NOT_LISTENING: Explanation = Explanation {
 /// The door for etcd clients has no keyspace that it can serve.
 pub(super) const DOOR_WITHOUT_STORE: Explanation = Explanation {
     meaning: "The door for the clients of etcd needs a keyspace of one group with the built-in machine `kv`. Either \
-              the keyspace that was named is of another kind, or it is missing and may not be created, or the cluster \
+              the keyspace that was named is of another kind, or it is missing, or the cluster \
               does not offer that machine.",
     danger: "None for the data. The clients of this door are not served.",
     done: "The door refused to start. Nothing was changed.",
-    remedy: "If the keyspace is of another kind, give `--keyspace` a new name: the door creates it. If it is missing, \
-             restore or create it. If the machine is missing, start a binary with the built-in machines on all nodes, \
-             and run `margay upgrade finalize`.",
+    remedy: "If the keyspace is missing, check its name, or bring its data back with `margay restore`. For an empty \
+             store, start the door once with `--create`. If the keyspace is of another kind, give `--keyspace` a new \
+             name. If the machine is missing, start a binary with the built-in machines on all nodes, and run \
+             `margay upgrade finalize`.",
     avoid: "Do not delete the keyspace to free its name before you know who uses it.",
     concerns: &[
         "margay etcd",
         "--keyspace",
+        "--create",
         "margay keyspace list",
         "margay upgrade finalize",
     ],

@@ -101,7 +101,7 @@ impl Settings {
             takes_tls12: false,
             takes_common_names: false,
             token_ttl_seconds: None,
-            requires_login: false,
+            requires_login: true,
             allows_stale_snapshot: false,
             node: None,
             retention: None,

@@ -57,6 +57,8 @@ pub(super) struct Store {
     outage: watch::Sender<Option<String>>,
     /// Whether version 3 of `kv` is known to be in force. From that version on, an operation can name its caller.
     takes_callers: AtomicBool,
+    /// Whether users were enabled when the store last reported its status.
+    had_users: AtomicBool,
     /// Whether version 4 of `kv` is known to be in force.
     has_version_4: AtomicBool,
     /// The time at which the current batch of renewals was sent, or `u64::MAX` if there is none.
@@ -124,6 +126,7 @@ impl Store {
             has_version_4: AtomicBool::new(false),
             renewing_since_ns: AtomicU64::new(u64::MAX),
             takes_callers: initial_status.takes_callers.into(),
+            had_users: initial_status.has_users.into(),
             seen_revision: initial_status.standing.revision.into(),
         })
     }
@@ -175,8 +178,8 @@ impl Store {
         Ok(self.read_situation_in(&self.sessions().reads).await?)
     }
 
-    /// Reads the store's status through `session`. Also updates `takes_callers`, and passes the log index of the read
-    /// to the member list.
+    /// Reads the store's status through `session`. Also updates `takes_callers` and `had_users`, and passes the log
+    /// index of the read to the member list.
     async fn read_situation_in(
         &self,
         session: &Session<Kv>,
@@ -186,7 +189,13 @@ impl Store {
             members.note_index(session.group(), index);
         }
         self.takes_callers.fetch_or(status.takes_callers, Relaxed);
+        self.had_users.store(status.has_users, Relaxed);
         Ok(status)
+    }
+
+    /// Returns whether users were enabled when the store last reported its status.
+    pub(super) fn had_users(&self) -> bool {
+        self.had_users.load(Relaxed)
     }
 
     /// Returns the store's status from the last poll. Returns `None` if that poll failed, which counts as having no

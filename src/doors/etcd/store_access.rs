@@ -13,6 +13,11 @@ use margay_client::{ClientError, QueryLevel, Session};
 use margay_machine::{Command, Decode, Query};
 use margay_resources::kv::{As, Authorize, Caller, Kv, Range};
 use std::marker::PhantomData;
+use std::time::Duration;
+use tokio::time::timeout;
+
+/// How long `require_login` waits to learn whether a store that had no users has got some.
+const NEW_USERS_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The store, together with the caller on whose behalf it is used.
 #[derive(Clone, Copy)]
@@ -145,21 +150,30 @@ impl<'a> StoreAccess<'a> {
         Ok(name.map(|it| Credential::Name(it.into())))
     }
 
-    /// Fails if `--require-login` is set, users are enabled, and the caller is not authenticated. If the store has no
-    /// leader, any replica does the check. Operators can thus still get the status and the member list during an
-    /// outage.
+    /// Fails if users are enabled and the caller is not authenticated, unless the door has `--open-status`. If the
+    /// store has no leader, any replica does the check. Operators can thus still get the status and the member list
+    /// during an outage.
     pub(super) async fn require_login(self) -> Result<()> {
-        if self.store.settings.requires_login && self.store.takes_callers() {
-            let sessions = self.store.sessions();
-            let source = match self.store.situation() {
-                Some(_) => ReadSource::Session(&sessions.reads),
-                None => ReadSource::Replica(&sessions.replica),
-            };
-            source
-                .ask(&As(self.caller, Authorize::Any))
-                .await?
-                .value()??;
+        if !self.store.settings.requires_login || !self.store.takes_callers() {
+            return Ok(());
         }
+        let sessions = self.store.sessions();
+        let source = match self.store.situation() {
+            Some(_) => ReadSource::Session(&sessions.reads),
+            None if self.store.had_users() => ReadSource::Replica(&sessions.replica),
+            None => return Ok(()),
+        };
+        let query = As(self.caller, Authorize::Any);
+        let answer = match self.store.had_users() {
+            true => source.ask(&query).await?,
+            // Users may have been enabled since the last poll, so ask anyway. But an outage must not keep a store
+            // without users from reporting its members.
+            false => match timeout(NEW_USERS_TIMEOUT, source.ask(&query)).await {
+                Ok(Ok(answer)) => answer,
+                Ok(Err(_)) | Err(_) => return Ok(()),
+            },
+        };
+        answer.value()??;
         Ok(())
     }
 

@@ -33,10 +33,15 @@ fn three_healthy_nodes() -> (Cluster, Vec<Http>) {
 }
 
 fn post(door: &Http, path: &str, request: &Value) -> Result<Value, String> {
+    post_as(door, "", path, request)
+}
+
+/// The same with the header of a login, which has its line end.
+fn post_as(door: &Http, login: &str, path: &str, request: &Value) -> Result<Value, String> {
     let body = request.to_string();
     let head = format!("POST /v3/{path} HTTP/1.0\r\nContent-Length: {}", body.len());
     let answer = door
-        .send(&format!("{head}\r\n\r\n{body}"))
+        .send(&format!("{head}\r\n{login}\r\n{body}"))
         .map_err(|it| it.to_string())?;
     match answer.split_once("\r\n\r\n") {
         Some((head, body)) if head.contains(" 200 ") => {
@@ -451,8 +456,16 @@ fn an_objection_reaches_a_node_that_missed_it_and_outlasts_the_door_and_the_node
     assert!(doors.iter().take(2).all(|it| it.get("/livez").is_err()));
 
     fs::write(cluster.nodes[0].data().join("store-permitted"), "").unwrap();
-    assert_eq!(members(&doors[0]).len(), 2);
-    assert_eq!(members(&doors[1]).len(), 2);
+    // The imported store has users.
+    let root = json!({"name": "root", "password": "root-secret"});
+    for door in &doors[..2] {
+        let answer = call(door, "auth/authenticate", &root);
+        let login = format!("Authorization: {}\r\n", answer["token"].as_str().unwrap());
+        let list = eventually("the members", || {
+            post_as(door, &login, "cluster/member/list", &json!({}))
+        });
+        assert_eq!(list["members"].as_array().unwrap().len(), 2);
+    }
 }
 
 /// Restarts a node with a door on another port, as if the node were on a host without the etcd.

@@ -145,36 +145,27 @@ fn a_watch_ends_at_another_door_before_it_shows_what_came_after_its_right() {
 }
 
 #[test]
-fn options_make_a_login_needed_for_the_status_and_set_its_time() {
+fn the_status_needs_a_login_unless_it_is_open_and_an_option_sets_the_time_of_a_login() {
     let cluster = cluster(1);
-    let options = [
-        "--timeout",
-        "30s",
-        "--require-login",
-        "--auth-token-ttl",
-        "1",
-    ];
-    let (usual, strict) = (
-        Door::start(&cluster),
-        Door::start_with(&cluster, &cluster.endpoints(), &options),
-    );
-    let (root, nothing) = (enable_users(&usual), json!({}));
+    let [open, strict] = ["--open-status", "--auth-token-ttl=1"]
+        .map(|it| Door::start_with(&cluster, &cluster.endpoints(), &["--timeout", "30s", it]));
+    let (root, nothing) = (enable_users(&open), json!({}));
     let short = strict.log_in("app", "app");
     for path in [
         "maintenance/status",
         "maintenance/alarm",
         "cluster/member/list",
     ] {
-        usual.call(path, &nothing);
+        open.call(path, &nothing);
         strict.call_as(&strict.log_in("app", "app"), path, &nothing);
         strict
             .post(path, "", "{}")
             .demand_refusal(400, 3, "etcdserver: user name is empty");
     }
     // To ask whether it is valid would be a use. A lease counts the same time.
-    let lease = usual.call_as(&root, "lease/grant", &json!({"TTL": 7}));
+    let lease = open.call_as(&root, "lease/grant", &json!({"TTL": 7}));
     crate::harness::eventually("the lease has ended", || {
-        let left = usual.call_as(&root, "lease/timetolive", &json!({"ID": lease["ID"]}));
+        let left = open.call_as(&root, "lease/timetolive", &json!({"ID": lease["ID"]}));
         (left["TTL"] == "-1").then_some(()).ok_or(left)
     });
     strict

@@ -157,7 +157,7 @@ pub(super) fn open(
         settings.node = options.node.map(NodeId::new);
         settings.retention = options.retention()?;
         settings.token_ttl_seconds = options.auth_token_ttl;
-        settings.requires_login = options.require_login;
+        settings.requires_login = !options.open_status;
         settings.allows_stale_snapshot = options.allow_stale_snapshot;
         settings.takes_tls12 = options.allows_tls12();
         settings.takes_common_names = options.client_cert_auth.is_some();

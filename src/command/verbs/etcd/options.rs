@@ -86,9 +86,13 @@ pub(crate) struct DoorOptions {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     pub(super) auth_token_ttl: Option<u32>,
 
-    /// With users, status, members and alarms need one, as in etcd
+    /// Tell status, members and alarms without a login, as old etcd does
     #[arg(long)]
-    pub(super) require_login: bool,
+    pub(super) open_status: bool,
+
+    /// With users, status, members and alarms need a login, which is the default
+    #[arg(long, hide = true, conflicts_with = "open_status")]
+    require_login: bool,
 
     /// Without a quorum, give snapshots that may lack writes
     #[arg(long)]
@@ -224,6 +228,7 @@ impl DoorOptions {
         let flags = [
             self.create.then_some("--create"),
             self.no_create.then_some("--no-create"),
+            self.open_status.then_some("--open-status"),
             self.require_login.then_some("--require-login"),
             self.allow_stale_snapshot
                 .then_some("--allow-stale-snapshot"),

@@ -167,8 +167,7 @@ pub(crate) fn access_failure(error: OperatorError, needed: Rules) -> Failure {
         .remedy("margay upgrade finalize   puts them in force once all nodes run the new version")
 }
 
-/// Starts to track the cluster's role grants. A door or gateway needs them to check the roles of its own clients
-/// (`--caller-roles`).
+/// Starts to track the cluster's role grants. A door or gateway needs them to check the roles of its own clients.
 ///
 /// # Errors
 /// Fails if no node supplies the grants.
@@ -176,7 +175,7 @@ pub(crate) fn follow_roles(globals: &Globals) -> Result<Arc<Roles>, Failure> {
     Roles::follow(globals.addresses(), globals.timeout()).map_err(|error| {
         match error.refusal() == Some(&Refusal::BadRequest) {
             true => {
-                refused::because("--caller-roles needs nodes of this version: upgrade them first")
+                refused::because("checking roles needs nodes of this version: upgrade them first")
             }
             false => endpoint_failure(error),
         }

@@ -39,9 +39,9 @@ pub(crate) struct Admission {
     #[arg(long, value_name = "FILE", requires = "cert_file")]
     trusted_ca_file: Option<PathBuf>,
 
-    /// Give each client just the roles of the name in its certificate
+    /// Check clients' roles even if their authority is not the cluster's
     #[arg(long, requires = "trusted_ca_file")]
-    pub(crate) caller_roles: bool,
+    caller_roles: bool,
 
     /// Answer probes in plain text, too
     #[arg(long, requires = "cert_file")]
@@ -125,26 +125,29 @@ impl Admission {
         let store = self.certificates()?;
         if let Some(store) = &store {
             store.keep_hosts_of(addresses);
-            let (caller_certs, cluster_certs) =
-                (store.current(), tls::default_store().map(|it| it.current()));
-            let shares_authority = cluster_certs.is_some_and(|it| {
-                it.authorities()
-                    .iter()
-                    .any(|it| caller_certs.authorities().contains(it))
-            });
-            if shares_authority && !self.caller_roles {
-                tracing::warn!(
-                    code = %Code::Unprotected,
-                    "every certificate of the cluster gets all rights of this process here, also one whose \
-                     roles were revoked: add --caller-roles"
-                );
-            }
         }
         let stores: Vec<Arc<Store>> = store.iter().cloned().chain(tls::default_store()).collect();
         if !stores.is_empty() {
             certificates::watch_and_warn(&stores).map_err(runtime_failure)?;
         }
         Ok(store)
+    }
+
+    /// Returns whether the door limits each caller to the roles of the name in its certificate. `callers` is the result
+    /// of `certificates`.
+    ///
+    /// Roles are always checked if the door trusts an authority of the cluster. Otherwise a certificate that the nodes
+    /// refuse would get all rights of the door.
+    pub(crate) fn checks_roles(&self, callers: Option<&Arc<Store>>) -> bool {
+        let shares_authority = |(callers, cluster): (&Arc<Store>, Arc<Store>)| {
+            let (callers, cluster) = (callers.current(), cluster.current());
+            let mut authorities = cluster.authorities().iter();
+            authorities.any(|it| callers.authorities().contains(it))
+        };
+        self.caller_roles
+            || callers
+                .zip(tls::default_store())
+                .is_some_and(shares_authority)
     }
 
     /// Converts the options back into command-line arguments. The options that name files are omitted; see `files`.

@@ -25,7 +25,7 @@ pub(super) const LISTEN_DEFAULT: SocketAddr =
 #[derive(Args, Debug)]
 #[command(after_help = program::short_commands("\
 A gateway stores nothing: run as many as you like. It acts as the principal of --tls-cert.
---caller-roles tells its clients apart. /openapi.json describes all that it serves.
+Clients with a certificate of the cluster get only their own roles. /openapi.json describes the API.
 
 Examples:
   margay gateway -e n1,n2,n3
@@ -98,11 +98,11 @@ impl GatewayOptions {
         settings.timeout = globals.timeout();
         settings.silence_max = self.silence_max.unwrap_or(settings.silence_max);
         settings.origins.clone_from(&self.allow_origin);
-        settings.tls = tls;
         settings.roles = admission
-            .caller_roles
+            .checks_roles(tls.as_ref())
             .then(|| follow_roles(globals))
             .transpose()?;
+        settings.tls = tls;
         settings.has_open_probes = admission.open_probes;
         settings.refuses_other_hosts = self.refuse_other_hosts;
         settings.budget = admission.set_up_limits();

@@ -1,8 +1,7 @@
 //! Defines which Margay role a client needs for each etcd call. In ascending order, the roles are `Backup`, `Read`,
 //! `Write` and `Admin`.
 //!
-//! These checks apply only if the etcd proxy runs with `--caller-roles`. They are independent of etcd's own users and
-//! roles.
+//! These checks apply only if the etcd proxy has `Settings::roles`. They are independent of etcd's own users and roles.
 
 use super::failure::{DENIED, Result};
 use super::metrics::Method;

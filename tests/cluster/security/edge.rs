@@ -39,7 +39,7 @@ impl Edge {
         ]);
         command
             .args(words)
-            .args(["--listen", &http.address, "--caller-roles", "--open-probes"]);
+            .args(["--listen", &http.address, "--open-probes"]);
         for (option, file) in [
             ("--cert-file", "server.crt"),
             ("--key-file", "server.key"),

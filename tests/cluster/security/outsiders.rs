@@ -155,6 +155,7 @@ fn a_door_asks_for_certificates_and_acts_as_its_own_principal() {
     let ((cluster, certs), http) = (secured(&[1]), Http::draw());
     certs.make("client door --hosts 127.0.0.1");
     certs.administer(&cluster, "access grant door admin etcd");
+    certs.administer(&cluster, "access grant app write etcd");
     certs.administer(&cluster, "keyspace create etcd --machine kv");
     let [ca, cert, key] = certs.files("door");
     let start = |http: &Http, option: &str| {

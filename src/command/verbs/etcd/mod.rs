@@ -37,8 +37,8 @@ const WRITE_DIVISOR: usize = 8;
 #[derive(Args, Debug)]
 #[command(after_help = program::short_commands("\
 This door stores nothing: run several, and give clients the addresses of all.
-It acts as the principal of --tls-cert. --caller-roles and `etcdctl auth enable` tell its clients
-apart.
+It acts as the principal of --tls-cert. Clients with a certificate of the cluster get only their own
+roles, and `etcdctl auth enable` confines them to keys.
 
 Examples:
   margay etcd -e n1,n2,n3
@@ -142,7 +142,7 @@ pub(super) fn open(
     }
     let roles = options
         .admission
-        .caller_roles
+        .checks_roles(tls)
         .then(|| follow_roles(globals))
         .transpose()?;
     let (cluster, endpoints) = globals.addresses_for_client();

@@ -98,12 +98,12 @@ pub(super) const CERTIFICATE_NOT_MADE: Explanation = Explanation {
 
 pub(super) const UNPROTECTED: Explanation = Explanation {
     meaning: "A node takes connections without TLS, and other hosts can reach its port. Or every user of its host may \
-              read its key. Or a door or a gateway gives its rights to all certificates of the cluster. Or \
+              read its key. Or \
               `security.cert` is set but has no effect, because `security.mode` is off.",
     danger: "Whoever reaches the port can read, change and delete everything, whatever roles are granted.",
     done: "Margay only warns. A node takes plain text from other hosts only if `security.mode` is off or mixed.",
     remedy: "Give the nodes certificates, and set `security.mode` to mixed and then to required, node by node. The \
-             chapter on security of the manual has the steps. Give a door or a gateway `--caller-roles`.",
+             chapter on security of the manual has the steps.",
     avoid: "Do not stay at mixed: it keeps nobody out.",
     concerns: &[
         "security.mode",

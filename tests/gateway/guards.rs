@@ -167,7 +167,7 @@ fn simultaneous_takes_of_large_items_stay_within_the_budget() {
     for _ in 0..16 {
         assert!(gateway.output("queue/commands/Push", &push)["Ok"].is_number());
     }
-    let mut sockets = [(); 8].map(|()| gateway.open("queue"));
+    let mut sockets = [(); 16].map(|()| gateway.open("queue"));
     let buffered_bytes = || {
         let mut text = String::new();
         let mut metrics = gateway.send("GET /metrics", "", "");
@@ -181,8 +181,6 @@ fn simultaneous_takes_of_large_items_stay_within_the_budget() {
     for socket in &mut sockets {
         socket.send(&json!({"command": "Take", "input": take}));
     }
-    let posts =
-        [(); 8].map(|()| gateway.send("POST /v1/queue/commands/Take", "", &take.to_string()));
     buffered_bytes();
     cluster.node(1).resume();
     let demand_whole = &|answer: Value| {
@@ -190,9 +188,7 @@ fn simultaneous_takes_of_large_items_stay_within_the_budget() {
         assert!(is_refused || answer["output"]["Ok"]["items"][2]["bytes"] == item);
     };
     std::thread::scope(|scope| {
-        let at_sockets = sockets.map(|mut it| scope.spawn(move || demand_whole(it.next())));
-        let by_post = posts.map(|it| scope.spawn(move || demand_whole(Answer::of(it).json)));
-        let takers = Vec::from_iter(at_sockets.into_iter().chain(by_post));
+        let takers = sockets.map(|mut it| scope.spawn(move || demand_whole(it.next())));
         while !takers.iter().all(|it| it.is_finished()) {
             let bytes = buffered_bytes();
             assert!(bytes <= 24 << 20, "{bytes} are over three eighths");
@@ -202,13 +198,15 @@ fn simultaneous_takes_of_large_items_stay_within_the_budget() {
 }
 
 #[test]
-fn a_command_that_holds_for_its_session_is_marked_and_can_be_refused_by_post() {
+fn a_command_that_holds_for_its_session_is_marked_and_refused_by_post() {
     let cluster = cluster(1, &["lock"]);
-    let gateway = Gateway::start(&cluster, &["--refuse-holding-posts"]);
+    let gateway = Gateway::start(&cluster, &[]);
     let post = |name: &str, body| {
         Answer::of(gateway.send(&format!("POST /v1/lock/commands/{name}"), "", body))
     };
-    post("Acquire", r#"{"name": "a"}"#).is_refusal(409, "WebSocket");
+    for name in ["Acquire", "Acquire?level=linearizable"] {
+        post(name, r#"{"name": "a"}"#).is_refusal(409, "WebSocket");
+    }
     assert_eq!(post("Release", r#"{"fence": 1}"#).status, 200);
     let document = Answer::of(gateway.send("GET /openapi.json", "", "")).json;
     let holds = |name: &str| &document["paths"][format!("/v1/lock/commands/{name}")]["post"]["x-holds-for-session"];

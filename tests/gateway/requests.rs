@@ -105,12 +105,12 @@ fn a_key_chooses_the_group_as_it_does_for_other_clients() {
     let gateway = Gateway::start(&cluster, &[]);
     for key in ["a", "b", "c", "d", "e", "f"] {
         let put = json!({"key": key, "value": key});
-        let without = gateway.post(
-            "wide/commands/Watch",
-            &json!({"key": key, "reach": "Prefix"}).to_string(),
-        );
+        let without = gateway.post("wide/queries/List", "{}");
         without.is_refusal(400, "needs ?key=");
-        gateway.output("wide/commands/Watch", &json!({"key": key}));
+        let watch = json!({"key": key, "reach": "Prefix"}).to_string();
+        let listen = crate::harness::command(&cluster, &["listen", "wide", "Watch", &watch]);
+        crate::harness::fails(listen, 5, &["--key"]);
+        cluster.margay(&["call", "wide", "Watch", &json!({"key": key}).to_string()]);
         gateway.output(&format!("wide/commands/Put?key={key}"), &put);
         assert_eq!(cluster.margay(&["kv", "get", "wide", key]).trim(), key);
     }
@@ -200,7 +200,6 @@ fn large_items_and_long_values_arrive_whole() {
     let take = json!({"queue": "q", "count": 1, "lease": {"secs": 600, "nanos": 0}});
     let mut socket = gateway.open("queue");
     for taken in [
-        gateway.output("queue/commands/Take", &take),
         socket.call("Take", &take),
         cluster
             .margay(&["call", "queue", "Take", &take.to_string()])

@@ -60,8 +60,8 @@ pub(super) struct GatewayOptions {
     #[arg(long, value_name = "TIME", value_parser = argument_value::time)]
     silence_max: Option<Duration>,
 
-    /// Refuse POSTs that would hold a lock or an item for their session
-    #[arg(long)]
+    /// Refuse POSTs that would hold a lock or an item, which is the default
+    #[arg(long, hide = true)]
     refuse_holding_posts: bool,
 
     /// Refuse an input whose key is not in the group of its URL
@@ -106,7 +106,6 @@ impl GatewayOptions {
         settings.has_open_probes = admission.open_probes;
         settings.refuses_other_hosts = self.refuse_other_hosts;
         settings.budget = admission.set_up_limits();
-        settings.refuses_holding_posts = self.refuse_holding_posts;
         settings.refuses_wrong_groups = self.refuse_wrong_groups;
         settings.idempotency_time = self.idempotency_time.unwrap_or(settings.idempotency_time);
         gateway::Gateway::connect(settings).map_err(|error| client_failure(&endpoints, error))

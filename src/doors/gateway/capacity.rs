@@ -39,8 +39,8 @@ pub(super) struct Capacity {
     /// The permits for queries that came by POST. A permit is released before the response is sent, so a slow reader
     /// cannot hold one.
     ///
-    /// The command `Take` of the built-in queue uses these permits too, because its large items are fetched with
-    /// queries. By POST, each `Take` needs a permit. By WebSocket, it needs one only if it has such items.
+    /// The command `Take` of the built-in queue needs one of these permits if it has large items, because those are
+    /// fetched with queries.
     pub(super) post_permits: Semaphore,
     /// The permits for WebSocket queries. A WebSocket needs one for a query if it already has a query in flight.
     pub(super) socket_query_permits: Arc<Semaphore>,

@@ -84,13 +84,6 @@ impl KeyedPosts {
             let reason = format!("a command with an {HEADER} has the level `sequential`");
             return Err(Mistake::new(reason).in_field("level").into());
         }
-        if operation.holds_for_session() {
-            return Err(Cause::Refused.because(format!(
-                "`{}` holds something until its session ends, and the session of an {HEADER} outlives its caller: \
-                 send it through the WebSocket /v1/KEYSPACE/session",
-                operation.name()
-            )));
-        }
         let _permit = self.acquire_permit()?;
         let key = IdempotencyKey::new(key.name, key.fingerprint, self.lifetime);
         let call_result = shared.call_encoded_once(key, operation.id(), bytes).await;

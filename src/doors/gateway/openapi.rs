@@ -14,8 +14,8 @@ const LOOKUPS_AT_ONCE: usize = 64;
 
 /// The note about a command that acquires something, such as a lock, until its session ends. It is a sentence without
 /// its subject, which is the command.
-pub(super) const HOLDS_NOTE: &str = "holds something until its session ends, and all POSTs to a gateway share one \
-    session: send it through the WebSocket /v1/KEYSPACE/session";
+pub(super) const HOLDS_NOTE: &str = "holds something until its session ends, so it is refused as a \
+    POST: send it through the WebSocket /v1/KEYSPACE/session";
 
 const SESSION_NOTE: &str = "A WebSocket that is one session. Send {id, command or query, input, level, token}. The \
                        messages that come back are in `x-messages`.";

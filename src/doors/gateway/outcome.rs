@@ -218,15 +218,12 @@ impl PendingCall {
         }
     }
 
-    /// Returns whether the call is the queue's `Take`, the only command whose output may be incomplete.
-    pub(super) fn is_take(&self) -> bool {
-        self.kind == Kind::Command && self.paging.is_some()
-    }
-
     /// Refuses a `Take` while the memory pool is over its limit, and lets any other call pass. Once a `Take` is
     /// applied, its items are fetched even beyond the limit, so it must be stopped before it is sent.
     pub(super) fn admit(self, pool: &MemoryPool) -> Result<Self, Failure> {
-        match self.is_take() && pool.is_overdrawn() {
+        // The queue's `Take` is the only command whose output may be incomplete.
+        let is_take = self.kind == Kind::Command && self.paging.is_some();
+        match is_take && pool.is_overdrawn() {
             true => Err(ReserveError::Exhausted.into()),
             false => Ok(self),
         }

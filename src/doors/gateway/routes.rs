@@ -272,7 +272,8 @@ impl Routes {
         let description = &served.description;
         let operation = description.operation(kind, name);
         let operation = operation.map_err(|it| Cause::NotFound.of(it))?;
-        if operation.holds_for_session() && self.settings.refuses_holding_posts {
+        // No caller controls the session of a POST. It may end at any time, and a lock would get a second holder.
+        if operation.holds_for_session() {
             return Err(Cause::Refused.because(format!("`{name}` {}", openapi::HOLDS_NOTE)));
         }
         let worker = &self.capacity.worker;
@@ -288,18 +289,6 @@ impl Routes {
         let session = served.session(parameters, key.as_deref())?;
         let warning = served.check_group(&session, key.as_deref())?;
         let pending = PendingCall::new(description, operation, &bytes, warning);
-        // `Take`, the command that leases items from a queue, fetches its large items with queries. It therefore needs
-        // one of the permits that limit concurrent queries. Get the permit first, so that the wait does not use up the
-        // lease. Earlier `Take`s may exhaust the memory pool during the wait, so `admit` comes after it.
-        let _permit = match pending.is_take() {
-            true => Some(
-                self.capacity
-                    .acquire_post_permit(self.settings.timeout)
-                    .await?,
-            ),
-            false => None,
-        };
-        let pending = pending.admit(&self.capacity.pool)?;
         let client = &self.keyspaces.client;
         let output = if kind == Kind::Query {
             if parameters.level(&QUERY_LEVELS)? < QueryLevel::BoundedLinearizable {

@@ -39,11 +39,6 @@ pub struct Settings {
     /// The memory budget that all callers share. The gateway derives its limits from it. In the worst case, the total
     /// memory use can exceed the budget.
     pub budget: Budget,
-    /// Whether to refuse a POST whose command holds something, such as a lock, until its session ends. POSTs normally
-    /// share a long-lived session, so the lock would not be released when the caller goes away.
-    ///
-    /// Such a POST with an `Idempotency-Key` is refused regardless of this setting.
-    pub refuses_holding_posts: bool,
     /// Whether to refuse a request that selects the wrong Raft group. That is a request whose URL selects one group,
     /// while the key in its input belongs to another. If this is false, the request runs and its response has a
     /// warning.
@@ -69,7 +64,6 @@ impl Settings {
             has_open_probes: false,
             refuses_other_hosts: false,
             budget: Budget::default(),
-            refuses_holding_posts: false,
             refuses_wrong_groups: false,
             idempotency_time: IdempotencyKey::LIFETIME_MAX,
         }

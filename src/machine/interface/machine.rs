@@ -127,8 +127,8 @@ pub trait Machine: Sized + 'static {
     /// events. These commands must change nothing that other clients can see. Changing this list needs no new version.
     const COMMANDS_FOR_READERS: &'static [u16] = &[];
     /// The ids of the commands that acquire something, such as a lock, and hold it until their session ends. The JSON
-    /// gateway warns of these commands or refuses them, because its callers share a session unless they use a
-    /// WebSocket. Changing this list needs no new version.
+    /// gateway accepts these commands only through a WebSocket, because its other callers have no session of their
+    /// own. Changing this list needs no new version.
     const COMMANDS_THAT_HOLD: &'static [u16] = &[];
 
     /// Decodes the options that an older version wrote. Implement it when the type of the options has changed.

@@ -47,6 +47,7 @@ pub struct Operation {
     output: Type,
     holds_for_session: bool,
     is_for_readers: bool,
+    grows_state: bool,
 }
 
 /// The schema of one Rust type, and the functions that convert its values to and from JSON.
@@ -99,6 +100,13 @@ impl Operation {
     #[must_use]
     pub const fn holds_for_session(&self) -> bool {
         self.holds_for_session
+    }
+
+    /// Returns whether the operation can add to the state. This is false for queries, and for commands that declare
+    /// otherwise with `Apply::GROWS_STATE`, such as deletions.
+    #[must_use]
+    pub const fn grows_state(&self) -> bool {
+        self.grows_state
     }
 
     /// Returns the JSON schema of the operation's input.
@@ -342,6 +350,7 @@ impl Builder {
             output,
             holds_for_session: false,
             is_for_readers: false,
+            grows_state: false,
         });
         self
     }
@@ -349,12 +358,13 @@ impl Builder {
     #[must_use]
     pub fn finish<M>(mut self, event: Conversion, options: Conversion) -> Option<Box<dyn Any>>
     where
-        M: Machine<Options: Encode>,
+        M: Operations<Options: Encode>,
     {
         let (event, options) = (self.build_type(event), self.build_type(options));
         for it in &mut self.operations {
             it.is_for_readers =
                 it.kind == Kind::Query || M::COMMANDS_FOR_READERS.contains(&it.id.number());
+            it.grows_state = it.kind == Kind::Command && M::grows_state(it.id);
             it.holds_for_session =
                 it.kind == Kind::Command && M::COMMANDS_THAT_HOLD.contains(&it.id.number());
         }

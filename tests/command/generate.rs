@@ -69,7 +69,7 @@ fn a_gateway_gets_its_options_and_waits_for_no_node() {
     demand_lines(
         run.succeeds(),
         &[
-            "ExecStart=/opt/m gateway --listen=10.0.0.1:80 --insecure --silence-max=1000ms --refuse-wrong-groups \
+            "ExecStart=/opt/m gateway --listen=10.0.0.1:80 --insecure --silence-max=1000ms \
          --endpoints=n1:7400",
             "After=network-online.target nss-lookup.target",
             "ExecReload=/bin/kill -HUP $MAINPID",

@@ -200,15 +200,24 @@ fn a_key_belongs_to_one_group_and_its_answer_has_a_token() {
     for group in parameters[1]["schema"]["enum"].as_array().unwrap() {
         let group = group.as_str().unwrap();
         let path = |operation: &str| format!("wide/{operation}?group={group}");
-        let body = json!({"key": "a", "value": group}).to_string();
+        let is_in_group = |key: &char| {
+            let found = one.post(&path("queries/Get"), &json!({"key": key}).to_string());
+            found.json["warning"].is_null()
+        };
+        let key = ('a'..='z').find(is_in_group).unwrap();
+        let (body, get_body) = (
+            json!({"key": key, "value": group}).to_string(),
+            json!({"key": key}),
+        );
         let first = output(post(&one, &path("commands/Put"), "k", &body));
         let again = post(&other, &path("commands/Put"), "k", &body);
         let token = again.json["token"].as_str().unwrap().to_owned();
         assert_eq!(output(again), first);
         let get = format!("{}&level=causal&token={token}", path("queries/Get"));
-        let found = one.output(&get, &json!({"key": "a"})).to_string();
+        let found = one.output(&get, &get_body).to_string();
         assert!(found.contains(&format!("\"{group}\"")), "{found}");
-        post(&other, &path("commands/Delete"), "k", r#"{"key": "a"}"#).is_refusal(422, "another");
+        post(&other, &path("commands/Delete"), "k", &get_body.to_string())
+            .is_refusal(422, "another");
     }
 }
 

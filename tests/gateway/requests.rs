@@ -136,20 +136,17 @@ fn a_key_chooses_the_group_as_it_does_for_other_clients() {
 }
 
 #[test]
-fn the_input_chooses_its_group_and_a_url_that_disagrees_is_warned_of_or_refused() {
+fn the_input_chooses_its_group_and_a_key_that_disagrees_is_refused() {
     let cluster = cluster(1, &[]);
     for machine in ["map", "lock", "queue"] {
         cluster.create_keyspace_with(machine, machine, &["--groups", "3", "--spread"]);
     }
-    let (lenient, strict) = (
-        Gateway::start(&cluster, &[]),
-        Gateway::start(&cluster, &["--refuse-wrong-groups"]),
-    );
-    let mut sockets = [&lenient, &strict].map(|it| it.open_at("lock/session?key=a"));
+    let gateway = Gateway::start(&cluster, &[]);
+    let mut socket = gateway.open_at("lock/session?key=a");
     let mut strays = 0;
     for key in ["a", "b", "c+d", "e", "f", "g"] {
         let put = json!({"key": key, "value": key});
-        strict.output("map/commands/Put", &put);
+        gateway.output("map/commands/Put", &put);
         assert_eq!(cluster.margay(&["kv", "get", "map", key]).trim(), key);
         cluster.margay(&[
             "call",
@@ -164,27 +161,49 @@ fn the_input_chooses_its_group_and_a_url_that_disagrees_is_warned_of_or_refused(
             key
         );
 
-        let get = json!({"key": key}).to_string();
-        let [warned, refused] =
-            [&lenient, &strict].map(|it| it.post("map/queries/Get?key=a", &get).json);
-        let is_stray = warned["output"].is_null();
-        let at_sockets = sockets.each_mut().map(|socket| {
-            socket.send(&json!({"query": "Holder", "input": {"name": key}}));
-            socket.next()
-        });
-        for [warned, refused] in [[warned, refused], at_sockets] {
-            assert_eq!(
-                (
-                    warned["warning"].is_string(),
-                    refused["status"] == "refused"
-                ),
-                (is_stray, is_stray),
-                "{key}"
-            );
+        let put = put.to_string();
+        let posted = gateway.post("map/commands/Put?key=a", &put);
+        let is_stray = posted.status == 400;
+        socket.send(&json!({"query": "Holder", "input": {"name": key}}));
+        assert_eq!(socket.next()["status"] == "refused", is_stray, "{key}");
+        if is_stray {
+            posted.is_refusal(400, "other clients have this key in group");
+            let call =
+                crate::harness::command(&cluster, &["call", "map", "Put", &put, "--key", "a"]);
+            crate::harness::fails(call, 5, &["leave out --key"]);
+            strays += 1;
         }
-        strays += usize::from(is_stray);
     }
     assert!(strays > 0);
+}
+
+#[test]
+fn a_misplaced_key_can_be_read_and_deleted_by_the_number_of_its_group_but_not_written() {
+    let cluster = cluster(1, &[]);
+    cluster.create_keyspace_with("wide", "map", &["--groups", "2", "--spread"]);
+    let gateway = Gateway::start(&cluster, &[]);
+    let (key, put) = (r#"{"key": "a"}"#, r#"{"key": "a", "value": "b"}"#);
+    let post = |operation: &str, group: &str, body| {
+        gateway.post(&format!("wide/{operation}?group={group}"), body)
+    };
+    let refusing = ["1", "2"]
+        .into_iter()
+        .filter(|it| post("commands/Put", it, put).status == 400);
+    let [other] = Vec::from_iter(refusing)[..] else {
+        panic!("exactly one group has the key")
+    };
+    for operation in ["queries/Get", "commands/Delete"] {
+        let answer = post(operation, other, key);
+        assert!(
+            answer.status == 200 && answer.json["warning"].is_string(),
+            "{answer:?}"
+        );
+    }
+    cluster.margay(&["query", "wide", "Get", key, "--group", other]);
+    cluster.margay(&["call", "wide", "Delete", key, "--group", other]);
+    let call = crate::harness::command(&cluster, &["call", "wide", "Put", put, "--group", other]);
+    crate::harness::fails(call, 5, &["its key belongs to group"]);
+    assert_eq!(cluster.margay(&["kv", "get", "wide", "a"]).trim(), "b");
 }
 
 #[test]

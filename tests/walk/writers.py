@@ -25,12 +25,15 @@ class Writers:
             if status == 200:
                 write.acknowledge(int(answer["header"]["revision"]))
         else:
-            self._send_to_gateway(write)
+            # Only the gateway knows which keys belong to this group, so keys are tried until one does.
+            while not self._send_to_gateway(write):
+                write = self.ledger.begin(MAP, group)
         if write.fate is Fate.ACKNOWLEDGED:
             self.ledger.hosts.journal.count("writes")
         return write.fate is Fate.ACKNOWLEDGED
 
-    def _send_to_gateway(self, write: Write) -> None:
+    def _send_to_gateway(self, write: Write) -> bool:
+        """Returns false if the key belongs to another group."""
         if write.keyspace == MAP:
             path = f"/v1/{MAP}/commands/Put?group={write.group}"
             status, answer = self.gateway.post(path, {"key": write.key, "value": write.value})
@@ -43,10 +46,14 @@ class Writers:
                 self._readable.append(write)
         elif status == 202:
             write.acknowledge(None)
+        elif status == 400 and "other clients have this key" in answer["error"]["message"]:
+            write.fate = Fate.REFUSED
+            return False
         elif status == 503:
             write.fate = Fate.REFUSED
         elif status not in (0, 504):
             raise Wrong(f"the gateway answers {write.key} of group {write.group} with {status} {answer}")
+        return True
 
     def read_again(self) -> None:
         """A linearizable read finds what was acknowledged before it."""

@@ -64,8 +64,8 @@ pub(super) struct GatewayOptions {
     #[arg(long, hide = true)]
     refuse_holding_posts: bool,
 
-    /// Refuse an input whose key is not in the group of its URL
-    #[arg(long)]
+    /// Refuse to store a key outside its group, which is the default
+    #[arg(long, hide = true)]
     refuse_wrong_groups: bool,
 
     /// Remember an Idempotency-Key this long, 1s to 10m [default: 10m]
@@ -74,15 +74,6 @@ pub(super) struct GatewayOptions {
 }
 
 impl GatewayOptions {
-    /// Returns the default options plus `--refuse-wrong-groups`. With that option, a request fails if its key does not
-    /// belong to the Raft group in its URL. This shows the mistake at once to the developer of a new client.
-    pub(super) fn strict() -> Self {
-        Self {
-            refuse_wrong_groups: true,
-            ..Self::default()
-        }
-    }
-
     /// Creates a gateway that is connected to the cluster but does not serve yet. `admission` holds the options for
     /// client access and memory limits. `tls` holds the certificates for client connections.
     pub(super) fn connect(
@@ -106,7 +97,6 @@ impl GatewayOptions {
         settings.has_open_probes = admission.open_probes;
         settings.refuses_other_hosts = self.refuse_other_hosts;
         settings.budget = admission.set_up_limits();
-        settings.refuses_wrong_groups = self.refuse_wrong_groups;
         settings.idempotency_time = self.idempotency_time.unwrap_or(settings.idempotency_time);
         gateway::Gateway::connect(settings).map_err(|error| client_failure(&endpoints, error))
     }

@@ -8,14 +8,13 @@ use super::request::Parameters;
 use super::settings::Settings;
 use margay_client::encoded::{AnyMachine, MachineNames};
 use margay_client::{Client, ClientError, Keyspace, Refusal, Session};
-use margay_json::{Catalog, Description, Mistake};
+use margay_json::{Catalog, Description, Mistake, Operation};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 pub(super) struct Keyspaces {
     pub(super) client: Client,
     catalog: Catalog,
-    refuses_wrong_groups: bool,
     /// The cached keyspaces, by name.
     cached: Mutex<BTreeMap<String, Arc<ServedKeyspace>>>,
     /// The descriptions that were already built, by the names of their state machine. They are cached because building
@@ -31,7 +30,6 @@ pub(super) struct ServedKeyspace {
     /// Whether the keys are spread over several groups.
     pub(super) is_spread: bool,
     keyspace: Keyspace<AnyMachine>,
-    refuses_wrong_groups: bool,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -43,7 +41,6 @@ impl Keyspaces {
         Self {
             client,
             catalog: settings.catalog.clone(),
-            refuses_wrong_groups: settings.refuses_wrong_groups,
             cached: Mutex::default(),
             descriptions: Mutex::default(),
         }
@@ -110,7 +107,6 @@ impl Keyspaces {
             description,
             is_spread,
             keyspace,
-            refuses_wrong_groups: self.refuses_wrong_groups,
         }))
     }
 }
@@ -146,11 +142,14 @@ impl ServedKeyspace {
     }
 
     /// Checks that `session` is in the group that owns `routing_key`. The URL may have selected another group, in which
-    /// other clients would not look for that key. On a mismatch, fails if `refuses_wrong_groups` is set, and otherwise
-    /// returns a warning.
+    /// other clients would not look for that key.
+    ///
+    /// A key that is already in the wrong group must stay readable and deletable. So if the URL names the group by its
+    /// number (`is_by_number`), an operation that stores nothing gets a warning instead of an error.
     pub(super) fn check_group(
         &self,
-        session: &Session<AnyMachine>,
+        (session, is_by_number): (&Session<AnyMachine>, bool),
+        operation: &Operation,
         routing_key: Option<&[u8]>,
     ) -> Result<Option<String>, Mistake> {
         let (chosen, owner) = (
@@ -163,10 +162,13 @@ impl ServedKeyspace {
         let text = format!(
             "the URL has chosen group {chosen}, but other clients have this key in group {owner}"
         );
-        match self.refuses_wrong_groups {
-            true => Err(Mistake::new(text).in_field("key")),
-            false => Ok(Some(text)),
+        if is_by_number && !operation.grows_state() {
+            return Ok(Some(text));
         }
+        let remedy = format!(
+            "use ?group={owner}, or ?group={chosen} to read or delete a key that is misplaced"
+        );
+        Err(Mistake::new(format!("{text}: {remedy}")).in_field("key"))
     }
 
     /// Returns the ids of the groups to which keys are routed.

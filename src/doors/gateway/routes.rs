@@ -287,7 +287,8 @@ impl Routes {
             .await
             .ok_or_else(internal_failure)??;
         let session = served.session(parameters, key.as_deref())?;
-        let warning = served.check_group(&session, key.as_deref())?;
+        let chosen = (&session, parameters.group.is_some());
+        let warning = served.check_group(chosen, operation, key.as_deref())?;
         let pending = PendingCall::new(description, operation, &bytes, warning);
         let client = &self.keyspaces.client;
         let output = if kind == Kind::Query {

@@ -39,10 +39,6 @@ pub struct Settings {
     /// The memory budget that all callers share. The gateway derives its limits from it. In the worst case, the total
     /// memory use can exceed the budget.
     pub budget: Budget,
-    /// Whether to refuse a request that selects the wrong Raft group. That is a request whose URL selects one group,
-    /// while the key in its input belongs to another. If this is false, the request runs and its response has a
-    /// warning.
-    pub refuses_wrong_groups: bool,
     /// How long a Raft group remembers an `Idempotency-Key` after its last use. The value is clamped to the range from
     /// one second to ten minutes.
     pub idempotency_time: Duration,
@@ -64,7 +60,6 @@ impl Settings {
             has_open_probes: false,
             refuses_other_hosts: false,
             budget: Budget::default(),
-            refuses_wrong_groups: false,
             idempotency_time: IdempotencyKey::LIFETIME_MAX,
         }
     }

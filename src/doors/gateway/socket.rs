@@ -61,6 +61,8 @@ pub(super) struct Socket {
     /// The session that the gateway shares among its requests to this Raft group. It is used to fetch the rest of an
     /// incomplete output, because a read in `session` would wait for this socket's commands and events.
     shared: Session<AnyMachine>,
+    /// Whether the URL has named the Raft group by its number.
+    is_by_number: bool,
     events: Events<Event>,
     _slot: Arc<OwnedSemaphorePermit>,
 }
@@ -109,6 +111,7 @@ impl Socket {
             keyspace,
             session,
             shared,
+            is_by_number: parameters.group.is_some(),
             events,
             _slot: slot,
         })
@@ -256,17 +259,16 @@ impl SocketLoop {
         }
     }
 
-    /// Checks that a request's key belongs to this socket's Raft group. Depending on the settings, a mismatch is an
-    /// error or a warning. Then reserves `size` bytes for the request's message.
+    /// Checks that a request's key belongs to this socket's Raft group (see `check_group`). Then
+    /// reserves `size` bytes for the request's message.
     fn admit(&mut self, request: &SocketRequest, size: usize) -> Result<PendingCall, Failure> {
         let Socket { served, shared, .. } = &self.socket;
-        let warning = served.check_group(shared, request.routing_key.as_deref())?;
-        let pending = PendingCall::new(
-            &served.description,
+        let (chosen, operation) = (
+            (shared, self.socket.is_by_number),
             self.socket.operation(request),
-            &request.bytes,
-            warning,
         );
+        let warning = served.check_group(chosen, operation, request.routing_key.as_deref())?;
+        let pending = PendingCall::new(&served.description, operation, &request.bytes, warning);
         let pending = pending.admit(&self.capacity.pool)?;
         self.request_memory.grow(size)?;
         Ok(pending)

@@ -27,7 +27,7 @@ all that the machine holds for it. An error of the machine is an output, so the 
 
 Examples:
   margay call kv Put '{\"key\": \"greeting\", \"value\": \"hello\"}'
-  margay call orders Put @order.json --key 1041"))]
+  margay call orders Ship @order.json --key 1041"))]
 pub(crate) struct Call {
     #[command(flatten)]
     target: Target,

@@ -54,7 +54,8 @@ impl Target {
     /// will be run.
     ///
     /// The group is chosen by `--group`, by `--key`, or else by the key in `input`. Fails if the keyspace is spread and
-    /// none of these is given.
+    /// none of these is given. Also fails if the key in `input` belongs to another group, where other clients would
+    /// look for it. Only `--group` with an operation that stores nothing may reach such a misplaced key.
     pub(super) fn connect(
         &self,
         console: &Console,
@@ -71,10 +72,8 @@ impl Target {
         let refused = |reason: &str| refused::keyspace(name).because(reason);
         let description = catalog.find(&names.registered, names.own.as_deref());
         let description = description.map_err(|reason| refused(&reason))?;
-        let key = description
-            .operation(kind, operation)
-            .ok()
-            .and_then(|it| description.routing_key(it, input));
+        let operation = description.operation(kind, operation).ok();
+        let key = operation.and_then(|it| description.routing_key(it, input));
         let chosen = self
             .key
             .as_deref()
@@ -96,9 +95,16 @@ impl Target {
             .filter(|it| *it != session.group())
         {
             let chosen = session.group();
-            console.warn(&format!(
-                "warning: this goes to group {chosen}, but its key belongs to group {key_group}"
-            ));
+            let text =
+                format!("this goes to group {chosen}, but its key belongs to group {key_group}");
+            if self.group.is_none() || operation.is_some_and(Operation::grows_state) {
+                return Err(refused(&text)
+                    .remedy("leave out --key and --group: the input chooses its group")
+                    .remedy(format!(
+                        "--group {chosen}   reads or deletes a key that is misplaced"
+                    )));
+            }
+            console.warn(&format!("warning: {text}"));
         }
         Ok(Connection {
             session,

@@ -121,7 +121,7 @@ impl DevDoor {
                 thread.spawn(move || door.serve(listener, should_stop))
             }
             Api::Gateway => {
-                let options = gateway::GatewayOptions::strict();
+                let options = gateway::GatewayOptions::default();
                 let gateway = options.connect(&Admission::default(), None, &globals, catalog)?;
                 thread.spawn(move || gateway.serve(listener, should_stop))
             }

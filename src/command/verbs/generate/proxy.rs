@@ -100,9 +100,7 @@ impl ProxyUnit {
         listen
             .iter()
             .try_for_each(|it| admission.check_listen_address(*it).map(drop))?;
-        let mut words = [vec![verb.to_owned()], shared, for_door, for_gateway].concat();
-        let refuse_flag = "--refuse-wrong-groups".to_owned();
-        words.extend((self.gateway && !words.contains(&refuse_flag)).then_some(refuse_flag));
+        let words = [vec![verb.to_owned()], shared, for_door, for_gateway].concat();
         let command =
             ClientCommand::new(ClientVerb { noun, words, files }, account, console, globals)?;
         let unit = format!(

@@ -224,7 +224,7 @@ fn monitor(
             shards: shards.to_vec(),
             clients_max,
             describe: describe_cluster,
-            refuses_other_hosts: config.refuses_other_hosts,
+            hosts: config.http_hosts,
             tls: security.and_then(|it| http_tls_policy(config, it)),
         })
     };

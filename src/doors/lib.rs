@@ -29,3 +29,6 @@ mod tls;
 
 pub use budget::Budget;
 pub use roles::Roles;
+
+/// The reason for refusing a request whose `Host` header may belong to a DNS rebinding attack.
+const FOREIGN_HOST: &str = "use localhost or an IP address as the host, or see --allow-other-hosts";

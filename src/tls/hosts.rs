@@ -4,56 +4,46 @@
 //! has no TLS. Only the `Host` header reveals the attack, because it contains the page's domain.
 //!
 //! A host name is *foreign* unless it is `localhost`, a subdomain of `localhost`, or an IP address. A legitimate proxy
-//! on the same machine may also send a foreign name. So requests for foreign names are refused only if the operator has
-//! chosen that. By default they are served, and the first one on a loopback port without TLS causes a warning.
+//! on the same machine may also send a foreign name, so the operator can allow such names.
 
 use core::net::{IpAddr, SocketAddr};
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
-/// The decision about an HTTP request, based on its `Host` header.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum HostVerdict {
-    /// Serve the request.
-    Serve,
-    /// Serve the request, and warn the operator. A `HostRule` returns this for the first request with a foreign host
-    /// name, and not for later ones.
-    Warn,
-    /// Refuse the request.
-    Refuse,
+/// The operator's choice of the host names that an HTTP port serves.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum HostPolicy {
+    /// Like `Local` on a loopback port without TLS, and otherwise like `Any`.
+    #[default]
+    Auto,
+    /// Serve every name.
+    Any,
+    /// Serve only `localhost`, its subdomains and IP addresses.
+    Local,
 }
 
-/// The policy of one HTTP port for requests with a *foreign* host name, which may be a DNS rebinding attack. A name in
-/// the `Host` header is foreign unless it is `localhost`, a subdomain of `localhost`, or an IP address.
-#[derive(Debug)]
+/// Decides which requests one HTTP port serves, based on their `Host` header.
+#[derive(Clone, Copy, Debug)]
 pub struct HostRule {
-    /// Whether requests for foreign host names are refused.
-    refuses: bool,
-    /// Whether the next request for a foreign host name causes a warning.
-    must_warn: AtomicBool,
+    refuses_foreign_names: bool,
 }
 
 impl HostRule {
-    /// Creates the policy for a port that listens on `listen`.
-    ///
-    /// If `refuses` is set, requests for foreign host names are refused. Otherwise they are served. The first one that
-    /// is served causes a warning if `listen` is a loopback address and `has_tls` is false.
+    /// Creates the rule for a port that listens on `listen`.
     #[must_use]
-    pub fn new(listen: SocketAddr, has_tls: bool, refuses: bool) -> Self {
-        let must_warn = (!has_tls && listen.ip().to_canonical().is_loopback()).into();
-        Self { refuses, must_warn }
+    pub const fn new(listen: SocketAddr, has_tls: bool, policy: HostPolicy) -> Self {
+        let refuses_foreign_names = match policy {
+            HostPolicy::Auto => !has_tls && listen.ip().to_canonical().is_loopback(),
+            HostPolicy::Any => false,
+            HostPolicy::Local => true,
+        };
+        Self {
+            refuses_foreign_names,
+        }
     }
 
-    /// Decides how to treat a request with this `Host` header. A request without the header is served.
-    pub fn evaluate(&self, host: Option<&[u8]>) -> HostVerdict {
-        if (!self.refuses && !self.must_warn.load(Relaxed)) || host.is_none_or(is_localhost_or_ip) {
-            HostVerdict::Serve
-        } else if self.refuses {
-            HostVerdict::Refuse
-        } else {
-            self.must_warn.store(false, Relaxed);
-            HostVerdict::Warn
-        }
+    /// Returns whether a request with this `Host` header is refused. A request without the header is served.
+    #[must_use]
+    pub fn refuses(self, host: Option<&[u8]>) -> bool {
+        self.refuses_foreign_names && !host.is_none_or(is_localhost_or_ip)
     }
 }
 
@@ -83,16 +73,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_foreign_host_name_warns_once_or_is_refused() {
-        let rule = |refuses| HostRule::new("127.0.0.1:1".parse().unwrap(), false, refuses);
-        let (lenient, strict) = (rule(false), rule(true));
-        for host in ["LocalHost:1", "a.localhost", "10.0.0.1:1", "[::1]:1"] {
-            assert_eq!(strict.evaluate(Some(host.as_bytes())), HostVerdict::Serve);
+    fn a_foreign_host_name_is_refused_by_default_only_on_loopback_without_tls() {
+        for (listen, has_tls, policy, refuses) in [
+            ("127.0.0.1:1", false, HostPolicy::Auto, true),
+            ("[::ffff:127.0.0.1]:1", false, HostPolicy::Auto, true),
+            ("127.0.0.1:1", true, HostPolicy::Auto, false),
+            ("10.0.0.1:1", false, HostPolicy::Auto, false),
+            ("127.0.0.1:1", false, HostPolicy::Any, false),
+            ("10.0.0.1:1", true, HostPolicy::Local, true),
+        ] {
+            let rule = HostRule::new(listen.parse().unwrap(), has_tls, policy);
+            assert_eq!(rule.refuses(Some(b"localhost.example:1")), refuses);
+            for host in ["LocalHost:1", "a.localhost", "10.0.0.1:1", "[::1]:1"] {
+                assert!(!rule.refuses(Some(host.as_bytes())), "{host}");
+            }
         }
-        let foreign = Some(&b"localhost.example:1"[..]);
-        assert_eq!(
-            [&lenient, &lenient, &strict].map(|it| it.evaluate(foreign)),
-            [HostVerdict::Warn, HostVerdict::Serve, HostVerdict::Refuse]
-        );
     }
 }

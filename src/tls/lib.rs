@@ -38,7 +38,7 @@ pub use certificate::{Certificate, NODE_UNIT, common_name, unix_seconds};
 pub use chain::Chain;
 pub use credentials::{ClientCertificates, Credentials, Usage, client_fault};
 pub use files::{FileError, Files};
-pub use hosts::{HostRule, HostVerdict, unmapped};
+pub use hosts::{HostPolicy, HostRule, unmapped};
 pub use store::{ReloadResult, Store};
 pub use stream::{Stream, begins_handshake, claims_to_be_peer};
 

@@ -125,8 +125,7 @@ fn a_body_past_a_limit_is_refused_before_it_is_read_or_decoded() {
     let cluster = cluster(1, &["jobs"]);
     let gateway = Gateway::start(&cluster, &[]);
     let mut stream = gateway.connect();
-    let head =
-        "POST /v1/jobs/queries/Length HTTP/1.1\r\nHost: test\r\nContent-Length: 1000000000\r\n\r\n";
+    let head = "POST /v1/jobs/queries/Length HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1000000000\r\n\r\n";
     stream.write_all(head.as_bytes()).unwrap();
     Answer::of(stream).is_refusal(413, "at most");
     let objects = format!("[{}0]", "{},".repeat(600_000));
@@ -139,8 +138,7 @@ fn a_body_past_a_limit_is_refused_before_it_is_read_or_decoded() {
 fn large_bodies_that_never_end_leave_room_for_small_ones() {
     let cluster = cluster(1, &["jobs"]);
     let gateway = Gateway::start(&cluster, &["--memory-budget", "64MiB"]);
-    let head =
-        "POST /v1/jobs/queries/Length HTTP/1.1\r\nHost: test\r\nContent-Length: 2097152\r\n\r\n";
+    let head = "POST /v1/jobs/queries/Length HTTP/1.1\r\nHost: localhost\r\nContent-Length: 2097152\r\n\r\n";
     let almost = head.to_owned() + &" ".repeat((2 << 20) - 1);
     let stall = |_| {
         let mut stream = gateway.connect();

@@ -155,7 +155,7 @@ impl Gateway {
     /// Sends a request. `start` has the method and the path, and each of the `headers` ends its line.
     pub(crate) fn send(&self, start: &str, headers: &str, body: &str) -> TcpStream {
         let (mut stream, length) = (self.connect(), body.len());
-        let head = format!("Host: test\r\nConnection: close\r\nContent-Length: {length}\r\n");
+        let head = format!("Host: localhost\r\nConnection: close\r\nContent-Length: {length}\r\n");
         let request = format!("{start} HTTP/1.1\r\n{head}{headers}\r\n{body}");
         stream.write_all(request.as_bytes()).unwrap();
         stream

@@ -42,7 +42,7 @@ fn item_count(gateway: &Gateway) -> Value {
 /// The output of a POST, or `None` if a caller would have to repeat it.
 fn try_push(address: &str, number: usize) -> Option<Value> {
     let (body, mut text) = (push(&number.to_string()), String::new());
-    let head = format!("Host: test\r\nConnection: close\r\nIdempotency-Key: {number}");
+    let head = format!("Host: localhost\r\nConnection: close\r\nIdempotency-Key: {number}");
     let length = body.len();
     let request =
         format!("POST /v1/{PUSH} HTTP/1.1\r\n{head}\r\nContent-Length: {length}\r\n\r\n{body}");

@@ -31,7 +31,7 @@ def renew():
 threading.Thread(target=renew, daemon=True).start()
 holder = socket.create_connection(("127.0.0.1", int(gateway)))
 stream = holder.makefile("rb")
-holder.sendall(f"GET /v1/locks/session HTTP/1.1\r\nHost: a\r\n{upgrade}\r\n\r\n".encode())
+holder.sendall(f"GET /v1/locks/session HTTP/1.1\r\nHost: localhost\r\n{upgrade}\r\n\r\n".encode())
 while stream.readline().strip():
     pass
 def send(kind, data):
@@ -50,14 +50,14 @@ Caller = Callable[[], Awaitable[str]]
 
 def request(path: str, body: object, length: int | None = None) -> bytes:
     text = body if isinstance(body, str) else json.dumps(body)
-    return f"POST {path} HTTP/1.1\r\nHost: a\r\nContent-Length: {length or len(text)}\r\n\r\n{text}".encode()
+    return f"POST {path} HTTP/1.1\r\nHost: localhost\r\nContent-Length: {length or len(text)}\r\n\r\n{text}".encode()
 
 
 def socket_with(keyspace: str, message: object, count: int) -> bytes:
     """The start of a WebSocket that sends one message many times."""
     text = json.dumps(message).encode()
     frame = b"\x81\xff" + len(text).to_bytes(8, "big") + bytes(4) + text
-    return f"GET /v1/{keyspace}/session HTTP/1.1\r\nHost: a\r\n{UPGRADE}\r\n\r\n".encode() + frame * count
+    return f"GET /v1/{keyspace}/session HTTP/1.1\r\nHost: localhost\r\n{UPGRADE}\r\n\r\n".encode() + frame * count
 
 
 def caller(port: int, sent: bytes, manner: str) -> Caller:

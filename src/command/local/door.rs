@@ -13,7 +13,7 @@ use margay_doors::Budget;
 use margay_engine::codes::{Code, Failure};
 use margay_node::runtime::host::{certificates, memory, resource_limits};
 use margay_node::runtime::{Signals, listen};
-use margay_tls::{Files, Store, Usage};
+use margay_tls::{Files, HostPolicy, Store, Usage};
 
 use std::cell::Cell;
 use std::net::{SocketAddr, TcpListener};
@@ -51,6 +51,10 @@ pub(crate) struct Admission {
     #[arg(long)]
     pub(crate) insecure: bool,
 
+    /// Answer for any host name, even on loopback without TLS
+    #[arg(long)]
+    allow_other_hosts: bool,
+
     /// Memory for its callers [default: half of the limit, up to 2GiB]
     #[arg(long, value_name = "SIZE", value_parser = parse_budget)]
     pub(crate) memory_budget: Option<u64>,
@@ -76,6 +80,14 @@ impl Admission {
             )
             .remedy("listen on 127.0.0.1, or add --cert-file, --key-file and --trusted-ca-file,")
             .remedy("or add --insecure if you trust the whole network"))
+    }
+
+    /// Returns the names in the `Host` header for which the door serves requests.
+    pub(crate) const fn host_policy(&self) -> HostPolicy {
+        match self.allow_other_hosts {
+            true => HostPolicy::Any,
+            false => HostPolicy::Auto,
+        }
     }
 
     /// Raises the limit of open files as far as permitted, and returns the memory budget for callers.
@@ -156,6 +168,7 @@ impl Admission {
             ("--caller-roles", self.caller_roles),
             ("--open-probes", self.open_probes),
             ("--insecure", self.insecure),
+            ("--allow-other-hosts", self.allow_other_hosts),
         ];
         let flags = flags
             .into_iter()

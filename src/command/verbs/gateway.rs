@@ -13,7 +13,7 @@ use margay_doors::gateway::{self, Settings};
 use margay_engine::codes::{Code, Exit, Failure, program};
 use margay_json::Catalog;
 use margay_node::runtime::host::systemd;
-use margay_tls::Store;
+use margay_tls::{HostPolicy, Store};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -52,8 +52,8 @@ pub(super) struct GatewayOptions {
     #[arg(long, value_name = "ORIGIN", value_parser = origin)]
     allow_origin: Vec<String>,
 
-    /// Answer only requests for localhost or an IP address
-    #[arg(long)]
+    /// Answer only for localhost or an IP address, on any port
+    #[arg(long, conflicts_with = "allow_other_hosts")]
     refuse_other_hosts: bool,
 
     /// End a WebSocket that is silent for this long [default: 10s]
@@ -95,7 +95,10 @@ impl GatewayOptions {
             .transpose()?;
         settings.tls = tls;
         settings.has_open_probes = admission.open_probes;
-        settings.refuses_other_hosts = self.refuse_other_hosts;
+        settings.hosts = match self.refuse_other_hosts {
+            true => HostPolicy::Local,
+            false => admission.host_policy(),
+        };
         settings.budget = admission.set_up_limits();
         settings.idempotency_time = self.idempotency_time.unwrap_or(settings.idempotency_time);
         gateway::Gateway::connect(settings).map_err(|error| client_failure(&endpoints, error))

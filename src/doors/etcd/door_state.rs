@@ -11,6 +11,7 @@ use crate::body_worker::BodyWorker;
 use crate::listening::ConnectionSlots;
 use crate::memory_pool::MemoryPool;
 use crate::roles::Principal;
+use margay_tls::HostRule;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use tokio::sync::{Mutex, Notify, Semaphore, mpsc, watch};
@@ -61,6 +62,7 @@ pub(super) struct Connection {
     /// The address at which the client has reached the door.
     pub(super) own_address: SocketAddr,
     pub(super) port: Port,
+    pub(super) hosts: HostRule,
     /// Notifying this closes the connection.
     pub(super) hang_up: Arc<Notify>,
     pub(super) unread: UnreadCounter,
@@ -79,7 +81,7 @@ pub(super) struct Connection {
 
 impl Connection {
     pub(super) fn new(
-        (own_address, port): (SocketAddr, Port),
+        (own_address, port, hosts): (SocketAddr, Port, HostRule),
         credential: Credential,
         principal: Option<Arc<Principal>>,
         door_state: &DoorState,
@@ -87,6 +89,7 @@ impl Connection {
         Self {
             own_address,
             port,
+            hosts,
             credential,
             principal,
             hang_up: Arc::default(),

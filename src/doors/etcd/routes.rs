@@ -8,7 +8,7 @@ use super::protocol::messages::{CampaignResponse, LockResponse};
 use super::protocol::{self, Body, Encoding};
 use super::{auth, election, lease, maintenance, probes, range, txn};
 use hyper::body::Incoming;
-use hyper::header::{CONTENT_TYPE, HeaderValue, ORIGIN};
+use hyper::header::{CONTENT_TYPE, HOST, HeaderValue, ORIGIN};
 use hyper::{Request, Response, StatusCode};
 use std::future::ready;
 use std::sync::Arc;
@@ -43,6 +43,10 @@ fn start_request(
     encoding: Encoding,
 ) -> ResponseFuture {
     let (head, body) = request.into_parts();
+    let host = head.headers.get(HOST).map(HeaderValue::as_bytes);
+    if connection.hosts.refuses(host) {
+        return forbidden(crate::FOREIGN_HOST);
+    }
     if head.method != hyper::Method::POST || connection.port == Port::Metrics {
         return Box::pin(ready(Ok(match head.uri.path() {
             "/metrics" => protocol::plain_response(
@@ -56,18 +60,20 @@ fn start_request(
     // Refuse requests from browsers, which set `Origin`. Otherwise any web page that is open on this host could write
     // to a proxy that listens on loopback.
     if head.headers.contains_key(ORIGIN) {
-        let text = "requests of browsers are refused\n";
-        return Box::pin(ready(Ok(protocol::plain_response(
-            StatusCode::FORBIDDEN,
-            "text/plain",
-            text,
-        ))));
+        return forbidden("requests of browsers are refused");
     }
     state.store.threads.note_call();
     route(
         Call::new(Arc::clone(state), connection, encoding, &head.headers, body),
         head.uri.path(),
     )
+}
+
+/// Refuses a request before it becomes an etcd call.
+fn forbidden(reason: &str) -> ResponseFuture {
+    let text = format!("{reason}\n");
+    let response = protocol::plain_response(StatusCode::FORBIDDEN, "text/plain", text);
+    Box::pin(ready(Ok(response)))
 }
 
 /// Builds the response for a failed call. If the call failed for lack of space, adds the header `margay-full`, which

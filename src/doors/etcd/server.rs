@@ -27,6 +27,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use margay_client::ClientError;
 use margay_resources::kv::NAME_BYTES_MAX;
+use margay_tls::HostRule;
 use std::convert::Infallible;
 use std::error::Error;
 use std::future::{pending, poll_fn};
@@ -138,7 +139,10 @@ impl Door {
                 let (listener, door_state) =
                     (TcpListener::from_std(listener)?, Arc::clone(&door_state));
                 let handshakes = handshakes.clone().filter(|_| port == Port::Calls);
-                accepting.push(tasks.spawn(accept((listener, port), handshakes, door_state)));
+                let policy = door_state.store.settings.hosts;
+                let hosts = HostRule::new(listener.local_addr()?, handshakes.is_some(), policy);
+                let accepted = accept((listener, port, hosts), handshakes, door_state);
+                accepting.push(tasks.spawn(accepted));
             }
             tasks.spawn(async move { compaction::compact(&for_compaction.store).await });
             tasks.spawn(async move { for_polling.store.poll_status().await });
@@ -175,7 +179,7 @@ impl Door {
 /// Accepts connections on one listener, and hands each to a serving thread. `handshakes` is `None` if the listener does
 /// not use TLS.
 async fn accept(
-    (listener, port): (TcpListener, Port),
+    (listener, port, hosts): (TcpListener, Port, HostRule),
     handshakes: Option<Arc<Handshakes>>,
     door_state: Arc<DoorState>,
 ) {
@@ -218,7 +222,7 @@ async fn accept(
                         (socket.peer_addr().ok()?, Arc::clone(&moved_state.slots));
                     let (cause, reason) = Box::pin(serve_connection(
                         builder,
-                        (socket, port),
+                        (socket, port, hosts),
                         handshakes,
                         moved_state,
                     ))
@@ -243,11 +247,11 @@ type Disconnect = (&'static str, String);
 /// plain HTTP health probe on a TLS port.
 async fn serve_connection(
     builder: Builder<TokioExecutor>,
-    (socket, port): (TcpStream, Port),
+    (socket, port, hosts): (TcpStream, Port, HostRule),
     handshakes: Option<Arc<Handshakes>>,
     door_state: Arc<DoorState>,
 ) -> Option<Disconnect> {
-    let local = (margay_tls::unmapped(socket.local_addr().ok()?), port);
+    let local = (margay_tls::unmapped(socket.local_addr().ok()?), port, hosts);
 
     let Some(handshakes) = handshakes else {
         return serve_http(

@@ -5,6 +5,7 @@ use super::limits::RequestLimits;
 use super::threads;
 use crate::Budget;
 use margay_client::ClientError;
+use margay_tls::HostPolicy;
 use margay_types::NodeId;
 use std::fmt::Display;
 use std::sync::Arc;
@@ -48,6 +49,8 @@ pub struct Settings {
     pub roles: Option<Arc<crate::Roles>>,
     /// Whether health probes are also answered in plain HTTP on a port that uses TLS.
     pub has_open_probes: bool,
+    /// The names in the `Host` header for which HTTP/1 requests are served. Browsers use HTTP/2 only with TLS.
+    pub hosts: HostPolicy,
     /// The limit on the memory that the door uses for all its clients together.
     pub budget: Budget,
     /// The number of threads that serve connections, from 1 to 64. The default is half the number of processors, but at
@@ -94,6 +97,7 @@ impl Settings {
             tls: None,
             roles: None,
             has_open_probes: false,
+            hosts: HostPolicy::Auto,
             budget: Budget::default(),
             threads: threads::default_count(),
             txn_operations_max: RequestLimits::DEFAULT.operations,

@@ -25,7 +25,7 @@ use margay_client::clock::now_ns;
 use margay_client::encoded::{AnyMachine, Until};
 use margay_client::{Client, ClientState, Delivered, Fate, QueryLevel, Reply, Session};
 use margay_json::{Kind, Operation};
-use margay_tls::{HostRule, HostVerdict};
+use margay_tls::HostRule;
 use margay_types::Index;
 use margay_wire::admin::access::Role;
 use percent_encoding::percent_decode_str;
@@ -117,20 +117,9 @@ impl Routes {
         upgrade: &UpgradeSlot,
     ) -> Response {
         let host = request.headers().get(header::HOST);
-        let verdict = self
-            .hosts
-            .get()
-            .map(|it| it.evaluate(host.map(HeaderValue::as_bytes)));
-        if verdict == Some(HostVerdict::Refuse) {
-            return refusal(
-                Cause::Forbidden
-                    .because("use localhost or an IP address: see --refuse-other-hosts"),
-            );
-        } else if verdict == Some(HostVerdict::Warn) {
-            tracing::warn!(
-                ?host,
-                "the gateway is asked by a foreign name; unless that is your proxy, add --refuse-other-hosts"
-            );
+        let host = host.map(HeaderValue::as_bytes);
+        if self.hosts.get().is_some_and(|it| it.refuses(host)) {
+            return refusal(Cause::Forbidden.because(crate::FOREIGN_HOST));
         }
         // Browsers send `Origin` with each POST and WebSocket request. If any origin were allowed, any web page could
         // call a gateway in its visitor's network.

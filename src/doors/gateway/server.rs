@@ -92,7 +92,7 @@ impl Gateway {
         let hosts = HostRule::new(
             listener.local_addr()?,
             settings.tls.is_some(),
-            settings.refuses_other_hosts,
+            settings.hosts,
         );
         routes.hosts.get_or_init(|| hosts);
         let handshakes = Handshakes::start(routes.settings.tls.clone(), &["http/1.1"], false)?;

@@ -3,6 +3,7 @@
 use crate::Budget;
 use margay_client::protocol::IdempotencyKey;
 use margay_json::Catalog;
+use margay_tls::HostPolicy;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -33,9 +34,8 @@ pub struct Settings {
     pub roles: Option<Arc<crate::Roles>>,
     /// Whether a port that uses TLS also answers `/health` in plain HTTP, for health probes.
     pub has_open_probes: bool,
-    /// Whether a request is refused if its `Host` header names a host other than `localhost`, a subdomain of
-    /// `localhost` or an IP address.
-    pub refuses_other_hosts: bool,
+    /// The names in the `Host` header for which requests are served.
+    pub hosts: HostPolicy,
     /// The memory budget that all callers share. The gateway derives its limits from it. In the worst case, the total
     /// memory use can exceed the budget.
     pub budget: Budget,
@@ -58,7 +58,7 @@ impl Settings {
             tls: None,
             roles: None,
             has_open_probes: false,
-            refuses_other_hosts: false,
+            hosts: HostPolicy::Auto,
             budget: Budget::default(),
             idempotency_time: IdempotencyKey::LIFETIME_MAX,
         }

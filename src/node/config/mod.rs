@@ -72,9 +72,8 @@ pub struct Config {
     /// `http.listen`: the address of the HTTP port for metrics, health probes and the status page. `None` if the port
     /// is off.
     pub http_listen: Option<SocketAddr>,
-    /// `http.hosts`: `true` for the value `local`. The HTTP port then refuses requests for host names other than
-    /// `localhost` and its subdomains. Requests for an IP address are served either way.
-    pub refuses_other_hosts: bool,
+    /// `http.hosts`: the names in the `Host` header for which the HTTP port serves requests.
+    pub http_hosts: margay_tls::HostPolicy,
     /// `shards.cores`: the cores that run a shard (one of the node's per-core threads).
     pub cores: Cores,
     /// `shards.poll_us`: how many microseconds a shard busy-polls after its last work before it sleeps. The node turns
@@ -214,8 +213,7 @@ impl Config {
             .into_iter()
             .find(|(_, it)| !it.ip().to_canonical().is_loopback())
             .filter(|_| security.is_none() && !security::is_turned_off(layers));
-        let refuses_other_hosts =
-            layers.value(&setting::HTTP_HOSTS, security::parse_local_only, problems);
+        let http_hosts = layers.value(&setting::HTTP_HOSTS, security::parse_host_policy, problems);
         Some(Self {
             unprotected,
             security,
@@ -225,7 +223,7 @@ impl Config {
             data: data?,
             listen: listen?,
             http_listen: http_listen?,
-            refuses_other_hosts: refuses_other_hosts?,
+            http_hosts: http_hosts?,
             cores: cores?,
             poll_us: poll_us?,
             disk_iops: iops?,

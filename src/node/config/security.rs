@@ -8,7 +8,7 @@ use super::layers::Layers;
 use super::problem::{Problem, Subject};
 use super::setting::{self, Setting};
 use margay_engine::codes::Code;
-use margay_tls::Files;
+use margay_tls::{Files, HostPolicy};
 use std::path::{Path, PathBuf};
 
 /// The names of a node's authorities, certificate and key in its data directory. Each file is used unless its setting
@@ -202,12 +202,12 @@ fn http(_: &Setting, text: &str) -> Result<HttpTls, String> {
     }
 }
 
-/// Parses `http.hosts`. Returns whether the HTTP port refuses requests for host names other than `localhost` and its
-/// subdomains.
-pub(super) fn parse_local_only(_: &Setting, text: &str) -> Result<bool, String> {
+/// Parses `http.hosts`.
+pub(super) fn parse_host_policy(_: &Setting, text: &str) -> Result<HostPolicy, String> {
     match text.trim() {
-        "any" => Ok(false),
-        "local" => Ok(true),
-        _ => Err("it must be any or local".to_owned()),
+        "auto" => Ok(HostPolicy::Auto),
+        "any" => Ok(HostPolicy::Any),
+        "local" => Ok(HostPolicy::Local),
+        _ => Err("it must be auto, any or local".to_owned()),
     }
 }

@@ -356,11 +356,11 @@ pub(super) const HTTP_TLS: Setting = Setting {
 
 pub(super) const HTTP_HOSTS: Setting = Setting {
     key: "http.hosts",
-    default: Some("any"),
+    default: Some("auto"),
     range: None,
-    unit: "any or local",
+    unit: "auto, any or local",
     description: "with local, the HTTP port answers only requests for localhost or an IP address, so that no web page \
-                  can read it by turning its own name to this host",
+                  can read it by turning its own name to this host; auto means local on loopback without TLS",
     restart: Restart::Needed,
 };
 

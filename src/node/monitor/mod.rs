@@ -33,7 +33,7 @@ use crate::runtime::{
 use margay_engine::codes::Code;
 use margay_engine::limits::monitor::USAGE_PAUSE;
 use margay_engine::shard::Clock;
-use margay_tls::HostRule;
+use margay_tls::{HostPolicy, HostRule};
 use node::{AttachedShards, Node};
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -59,9 +59,8 @@ pub struct MonitorConfig {
     /// The function that collects the state of the cluster for the status page.
     pub describe: DescribeFn,
     pub tls: Option<HttpTlsPolicy>,
-    /// Whether the port refuses requests for host names other than `localhost` and its subdomains. Requests for an IP
-    /// address are served either way.
-    pub refuses_other_hosts: bool,
+    /// The names in the `Host` header for which requests are served.
+    pub hosts: HostPolicy,
 }
 
 /// A handle to the running HTTP server. Dropping it closes the port.
@@ -117,11 +116,7 @@ impl Monitor {
             LocalSet::new().block_on(&runtime, async {
                 let node = Rc::new(node);
                 node.spawn_tasks();
-                let hosts = HostRule::new(
-                    config.listen,
-                    config.tls.is_some(),
-                    config.refuses_other_hosts,
-                );
+                let hosts = HostRule::new(config.listen, config.tls.is_some(), config.hosts);
                 let routes = routes::Routes::start(node, config.describe, hosts);
                 spawn_local(server::serve(listener, routes, config.tls));
                 let _ = stopped.await;

@@ -12,7 +12,7 @@ use hyper::http::request::Parts;
 use hyper::{Method, Response, StatusCode};
 use margay_engine::codes::program;
 use margay_engine::limits::monitor::{METRICS_CACHE_TIME, PAGE_CACHE_TIME};
-use margay_tls::{HostRule, HostVerdict};
+use margay_tls::HostRule;
 use margay_types::ClusterId;
 use margay_wire::admin::Formation;
 use prometheus_client::encoding::prometheus_text;
@@ -121,18 +121,9 @@ impl Routes {
             head.uri.path(),
             head.headers.get(header::HOST),
         );
-        let verdict = self.hosts.evaluate(host.map(HeaderValue::as_bytes));
-        if verdict == HostVerdict::Refuse {
-            return response(
-                StatusCode::FORBIDDEN,
-                TEXT,
-                "use localhost or an IP address, or see the setting http.hosts\n",
-            );
-        } else if verdict == HostVerdict::Warn {
-            tracing::warn!(
-                ?host,
-                "the HTTP port is asked by a foreign name; unless that is your proxy, set http.hosts to local"
-            );
+        if self.hosts.refuses(host.map(HeaderValue::as_bytes)) {
+            let text = "use localhost or an IP address as the host, or set http.hosts to any\n";
+            return response(StatusCode::FORBIDDEN, TEXT, text);
         }
         if method != Method::GET && method != Method::HEAD {
             let text = "this port changes nothing: use GET\n";

@@ -14,7 +14,7 @@ const SMALLEST: [&str; 4] = ["--memory-budget", "64MiB", "--timeout", "30s"];
 fn large_bodies_that_never_end_leave_room_for_small_ones() {
     let cluster = cluster(1);
     let door = Door::start_with(&cluster, &cluster.endpoints(), &SMALLEST);
-    let head = "POST /v3/kv/range HTTP/1.1\r\nHost: a\r\nContent-Length: 4000000\r\n\r\n";
+    let head = "POST /v3/kv/range HTTP/1.1\r\nHost: localhost\r\nContent-Length: 4000000\r\n\r\n";
     let stall = || {
         let mut socket = TcpStream::connect(&door.http.address).unwrap();
         socket
@@ -83,7 +83,7 @@ fn idle_connections_make_way_but_not_one_with_a_watch() {
     let mut watch = door.watch(&json!({"key": base64("a")}));
     let probe = || {
         let mut socket = TcpStream::connect(&door.http.address)?;
-        socket.write_all(b"GET /livez HTTP/1.1\r\nHost: a\r\n\r\n")?;
+        socket.write_all(b"GET /livez HTTP/1.1\r\nHost: localhost\r\n\r\n")?;
         socket.read_exact(&mut [0]).map(|()| socket)
     };
     let idle: Vec<TcpStream> = (0..600).map_while(|_| probe().ok()).collect();

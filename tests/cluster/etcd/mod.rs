@@ -24,6 +24,7 @@ mod calls;
 mod elections;
 mod grace;
 mod hosted;
+mod hosts;
 mod large;
 mod loadgen;
 mod outages;

@@ -122,7 +122,7 @@ fn idle_connections_and_a_reader_that_never_reads_lock_nobody_out() {
     let connect = || TcpStream::connect(&http.address).expect("it listens");
     let mut idle: Vec<TcpStream> = (0..1_000).map(|_| connect()).collect();
     let mut deaf = connect();
-    let requests = "GET /metrics HTTP/1.1\r\nHost: n1\r\n\r\n".repeat(1_500);
+    let requests = "GET /metrics HTTP/1.1\r\nHost: localhost\r\n\r\n".repeat(1_500);
     deaf.write_all(requests.as_bytes()).expect("there is room");
     for path in ["/livez", "/metrics", "/"] {
         assert_eq!(http.get(path).map(|(status, _)| status), Ok(200));

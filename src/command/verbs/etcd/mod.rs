@@ -153,6 +153,7 @@ pub(super) fn open(
         settings.tls = tls.cloned();
         settings.roles.clone_from(&roles);
         settings.has_open_probes = options.admission.open_probes;
+        settings.hosts = options.admission.host_policy();
         settings.budget = budget;
         settings.node = options.node.map(NodeId::new);
         settings.retention = options.retention()?;

@@ -217,7 +217,8 @@ impl Principal {
             .any(|it| it.role == Role::Backup)
     }
 
-    fn role_in(&self, keyspace: &str) -> Option<Role> {
+    /// Returns the principal's role in the keyspace.
+    pub(crate) fn role_in(&self, keyspace: &str) -> Option<Role> {
         self.role_according_to(&self.roles.grants.borrow(), keyspace)
     }
 

@@ -81,7 +81,7 @@ pub use interface::callback_scope::{PublishError, TimerError};
 pub use interface::context::{Commit, Context, Place, SessionChange, View};
 pub use interface::fullness::{Cleanup, Fullness, Shortage};
 pub use interface::machine::{
-    Answer, Apply, ApplyKept, Machine, Never, OUTPUT_BYTES_CEILING, Residual,
+    Answer, Apply, ApplyKept, EncodedOperation, Machine, Never, OUTPUT_BYTES_CEILING, Residual,
 };
 pub use interface::operations::{
     Call, Command, Frozen, OPERATION_ID_RESERVED, Operations, Query, SKIP, Thawed, Unfit,

@@ -53,6 +53,7 @@ mod leases;
 mod machine;
 mod operations;
 mod past_versions;
+mod privileges;
 mod queries;
 mod query_answers;
 mod rights;
@@ -76,15 +77,17 @@ pub use bounds::{
     NAME_BYTES_MAX, PUTS_MAX, RENEWALS_MAX, STAGED_MAX, STEPS_MAX, TOKENS_AT_ONCE_MAX,
     TTL_SECONDS_MAX, TTL_SECONDS_MIN, UPLOAD_BYTES_MAX,
 };
-pub use caller_operations::{Follow, Overview, Pin, Pinned, PutAs, RenewAs, Situation};
+pub use caller_operations::{Follow, Overview, Pin, Pinned, Situation};
 pub use commands::{
-    Committed, Compact, Compare, Field, FreeRoom, Grant, Lease, Listen, Moved, Put, Refused,
-    Relation, Remaining, Renew, Renewed, Revoke, Stage, Staged, Step, Transaction, Txn,
+    Committed, Compact, Compare, Field, FreeRoom, Grant, Lease, Listen, Moved, Put, PutAs, Refused,
+    Relation, Remaining, Renew, RenewAs, Renewed, Revoke, Stage, Staged, Step, Transaction, Txn,
 };
 pub use grace_operations::{Attend, Attendance, Attended, GrantWithGrace};
 pub use import::Import;
 pub use keys::{Keys, Position};
 pub use machine::{Kv, Limits};
+#[doc(hidden)]
+pub use privileges::bypasses_users;
 pub use queries::{
     At, Attached, Change, ChangePage, Changes, Check, Leases, Page, Pair, Range, Standing, Status,
     Value,

@@ -11,7 +11,7 @@ use super::settings::Settings;
 use super::threads::{self, Threads};
 use futures_util::future::{join_all, try_join_all};
 use margay_client::{Client, ClientError, Options, QueryLevel, ReadAt, Refusal, Session};
-use margay_resources::kv::{Kv, Overview, Situation, Status};
+use margay_resources::kv::{As, Authorize, Caller, Kv, Overview, Situation, Status};
 use margay_types::{ClusterId, GroupId, Index};
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,6 +29,19 @@ pub(super) async fn read_situation(
         }
         answer => answer.and_then(|it| Ok((it.value()?, it.index()))),
     }
+}
+
+/// Fails with `Refusal::DENIED` if the store has users, and the door's principal lacks the role `admin`. Such a door
+/// could serve some calls, but no watch and no long range.
+pub(super) async fn require_admin_for_users(
+    session: &Session<Kv>,
+    status: &Situation,
+) -> Result<(), ClientError> {
+    if status.has_users {
+        let query = As(Caller::Owner, Authorize::Any);
+        session.read(&query, QueryLevel::Causal).await?;
+    }
+    Ok(())
 }
 
 /// An open session, with the information that identifies its store.
@@ -84,6 +97,7 @@ impl StoreSession {
                 "the revision of the keyspace is above 2^63, which etcd's clients cannot read";
             return Err(ClientError::NoKeyspace(why.to_owned()));
         }
+        require_admin_for_users(&session, &initial_status).await?;
         let cluster = client.driver().refresh_map().await?.cluster;
         Ok(Self {
             session: session.within(settings.timeout),

@@ -328,7 +328,7 @@ impl Store {
             let session = self.renewals().within(LEADERLESS_TIMEOUT);
             let status = match self.all_sessions().renewals.is_provisional() {
                 true => Err(ClientError::TimedOut),
-                false => self.read_situation_in(&session).await,
+                false => self.poll_situation(&session).await,
             };
             let had_leader = self
                 .situation
@@ -356,6 +356,16 @@ impl Store {
             }
             sleep(POLL_INTERVAL).await;
         }
+    }
+
+    /// Reads the store's status, and checks that the door may serve a store in that state.
+    async fn poll_situation(
+        &self,
+        session: &Session<Kv>,
+    ) -> std::result::Result<Situation, ClientError> {
+        let status = self.read_situation_in(session).await?;
+        sessions::require_admin_for_users(session, &status).await?;
+        Ok(status)
     }
 
     /// Looks up the keyspace by name again, after a poll has failed. Fails with the reason if no usable store is found.
@@ -442,5 +452,9 @@ fn flatten_timeout<T>(
     result: std::result::Result<std::result::Result<T, ClientError>, Elapsed>,
 ) -> std::result::Result<T, String> {
     let answered = result.map_err(|_| "no leader answers; `margay health` says why".to_owned())?;
-    answered.map_err(|error| error.to_string())
+    answered.map_err(|error| match error == ClientError::Refused(Refusal::DENIED) {
+        true => "its principal needs the role write on the keyspace, or admin if the store has users: \
+                 see `margay access grant`".to_owned(),
+        false => error.to_string(),
+    })
 }

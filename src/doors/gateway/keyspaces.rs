@@ -24,6 +24,7 @@ pub(super) struct Keyspaces {
 
 /// A keyspace that the gateway can serve.
 pub(super) struct ServedKeyspace {
+    pub(super) name: String,
     /// The name under which the nodes have registered the keyspace's state machine.
     pub(super) machine: String,
     pub(super) description: Arc<Description>,
@@ -103,6 +104,7 @@ impl Keyspaces {
         lock(&self.descriptions).insert(names, Arc::clone(&description));
         let is_spread = keyspace.sessions().count() > 1;
         Ok(Arc::new(ServedKeyspace {
+            name: name.to_owned(),
             machine,
             description,
             is_spread,

@@ -192,7 +192,7 @@ impl Routes {
                     .require_role(role, keyspace)
                     .inspect_err(|it| self.metrics.count_request(&Err(it.clone())))?;
                 let parameters = parameters_of(&request, kind, name, &body)?;
-                let call = |served| self.call(served, kind, name, &parameters, &body);
+                let call = |served| self.call(served, caller, (kind, name), &parameters, &body);
                 let outcome = keyspaces.with_keyspace(keyspace, call).await;
                 self.metrics.count_request(&outcome);
                 Ok(response_of(outcome))
@@ -253,8 +253,8 @@ impl Routes {
     async fn call(
         &self,
         served: Arc<ServedKeyspace>,
-        kind: Kind,
-        name: &str,
+        caller: &Caller,
+        (kind, name): (Kind, &str),
         parameters: &Parameters,
         body: &Bytes,
     ) -> Outcome {
@@ -278,6 +278,9 @@ impl Routes {
         let session = served.session(parameters, key.as_deref())?;
         let chosen = (&session, parameters.group.is_some());
         let warning = served.check_group(chosen, operation, key.as_deref())?;
+        caller
+            .respect_users(&served, &session, (operation, &bytes))
+            .await?;
         let pending = PendingCall::new(description, operation, &bytes, warning);
         let client = &self.keyspaces.client;
         let output = if kind == Kind::Query {
@@ -361,14 +364,7 @@ impl Routes {
             Err(refusal) => return Ok(*refusal),
         };
         let slot = Arc::new(self.capacity.acquire_socket_slot()?);
-        let open = |served| {
-            Socket::open(
-                served,
-                (caller.clone(), keyspace.to_owned()),
-                &parameters,
-                Arc::clone(&slot),
-            )
-        };
+        let open = |served| Socket::open(served, caller.clone(), &parameters, Arc::clone(&slot));
         let socket = self.keyspaces.with_keyspace(keyspace, open).await?;
         *upgrade.lock().unwrap_or_else(PoisonError::into_inner) =
             Some((hyper::upgrade::on(&mut request), socket));

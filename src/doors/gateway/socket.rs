@@ -55,7 +55,6 @@ const NO_DEADLINE: Duration = Duration::from_secs(10 * 365 * 24 * 3_600);
 /// An open session whose connection has not been upgraded to a WebSocket yet.
 pub(super) struct Socket {
     caller: Caller,
-    keyspace: String,
     served: Arc<ServedKeyspace>,
     session: OwnSession<AnyMachine>,
     /// The session that the gateway shares among its requests to this Raft group. It is used to fetch the rest of an
@@ -95,7 +94,7 @@ struct SocketLoop {
 impl Socket {
     pub(super) async fn open(
         served: Arc<ServedKeyspace>,
-        (caller, keyspace): (Caller, String),
+        caller: Caller,
         parameters: &Parameters,
         slot: Arc<OwnedSemaphorePermit>,
     ) -> Result<Self, Failure> {
@@ -108,7 +107,6 @@ impl Socket {
         Ok(Self {
             served,
             caller,
-            keyspace,
             session,
             shared,
             is_by_number: parameters.group.is_some(),
@@ -141,7 +139,7 @@ impl Socket {
         let connection = MeteredConnection::new(connection, capacity.pool.reserve());
         self.events
             .limit_unread(Arc::clone(&capacity.unread_bytes_max));
-        let (caller, keyspace) = (self.caller.clone(), self.keyspace.clone());
+        let (caller, keyspace) = (self.caller.clone(), self.served.name.clone());
         let access_revoked = pin!(async {
             tokio::select! {
                 () = distrusted => "the authority of the client's certificate is trusted no more",
@@ -244,7 +242,11 @@ impl SocketLoop {
         let (id, request) = encoded
             .await
             .ok_or((CloseCode::Error, "the message cannot be read".to_owned()))?;
-        match request.and_then(|request| Ok((self.admit(&request, size)?, request))) {
+        let admitted = match request {
+            Ok(request) => self.admit(&request, size).await.map(|it| (it, request)),
+            Err(failure) => Err(failure),
+        };
+        match admitted {
             Ok((pending, request)) if request.kind == Kind::Query => {
                 self.begin_query((id, size), request, pending).await
             }
@@ -259,15 +261,27 @@ impl SocketLoop {
         }
     }
 
-    /// Checks that a request's key belongs to this socket's Raft group (see `check_group`). Then
-    /// reserves `size` bytes for the request's message.
-    fn admit(&mut self, request: &SocketRequest, size: usize) -> Result<PendingCall, Failure> {
-        let Socket { served, shared, .. } = &self.socket;
+    /// Checks that a request's key belongs to this socket's Raft group, and that the request respects the users of a
+    /// `kv` store. Then reserves `size` bytes for the request's message.
+    async fn admit(
+        &mut self,
+        request: &SocketRequest,
+        size: usize,
+    ) -> Result<PendingCall, Failure> {
+        let Socket {
+            served,
+            shared,
+            caller,
+            ..
+        } = &self.socket;
         let (chosen, operation) = (
             (shared, self.socket.is_by_number),
             self.socket.operation(request),
         );
         let warning = served.check_group(chosen, operation, request.routing_key.as_deref())?;
+        caller
+            .respect_users(served, shared, (operation, &request.bytes))
+            .await?;
         let pending = PendingCall::new(&served.description, operation, &request.bytes, warning);
         let pending = pending.admit(&self.capacity.pool)?;
         self.request_memory.grow(size)?;
@@ -323,7 +337,7 @@ impl SocketLoop {
         if !operation.is_for_readers() {
             self.socket
                 .caller
-                .require_role(Role::Write, &self.socket.keyspace)?;
+                .require_role(Role::Write, &self.socket.served.name)?;
         }
         if operation.holds_for_session() || self.held_until_ns.is_some() {
             let timeout_ns =

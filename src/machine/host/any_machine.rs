@@ -8,7 +8,7 @@ use crate::interface::callback_scope::CallbackScope;
 use crate::interface::context::{Context, SessionChange, View};
 use crate::interface::fullness::{Fullness, Shortage};
 use crate::interface::gauges::Gauges;
-use crate::interface::machine::Machine;
+use crate::interface::machine::{EncodedOperation, Machine};
 use crate::interface::operations::{Call, Frozen, Operations, Unfit};
 use crate::interface::timers::TimerKey;
 use crate::interface::upcoming::{NextCommand, Upcoming};
@@ -75,6 +75,8 @@ pub(crate) trait AnyMachine: core::any::Any {
     fn growth_bytes(&self, operation: OperationId, bytes: &[u8]) -> Result<usize, Unfit>;
     /// Returns the machine's estimate of how many items of the state the encoded command changes.
     fn changed_items(&self, operation: OperationId, bytes: &[u8]) -> usize;
+    /// Returns whether a client needs the role `admin` for the operation.
+    fn needs_admin(&self, operation: EncodedOperation<'_>) -> bool;
 }
 
 impl<M: Operations> AnyMachine for M {
@@ -168,6 +170,10 @@ impl<M: Operations> AnyMachine for M {
 
     fn changed_items(&self, operation: OperationId, bytes: &[u8]) -> usize {
         self.operation_changed_items(operation, bytes)
+    }
+
+    fn needs_admin(&self, operation: EncodedOperation<'_>) -> bool {
+        Machine::needs_admin(self, operation)
     }
 }
 

@@ -10,6 +10,7 @@
 
 use crate::entries::payload::SessionNumber;
 use crate::host::host::Host;
+use crate::interface::machine::EncodedOperation;
 use crate::interface::operations::SKIP;
 use crate::results::answers::Answers;
 use margay_types::{ClientId, OperationId, PrincipalId, Rules, SessionId};
@@ -62,6 +63,20 @@ impl Host {
                 .machine_type
                 .commands_for_readers
                 .contains(&operation.number())
+    }
+
+    /// Returns whether the state machine allows this operation only to principals with the role `admin`. Returns false
+    /// if the host has no machine, because it then runs no operation.
+    #[must_use]
+    pub fn needs_admin(&self, operation: EncodedOperation<'_>) -> bool {
+        let is_skip = matches!(operation, EncodedOperation::Command(SKIP, _));
+        let Some(machine) = self.machine.as_ref().filter(|_| !is_skip) else {
+            return false;
+        };
+        // A panic does not stop the host. It leaves `needs_admin` true.
+        let mut needs_admin = true;
+        let _ = (self.guard)(&mut || needs_admin = machine.needs_admin(operation));
+        needs_admin
     }
 
     /// Applies the payload `list` of an expire entry if it encodes an [`Ownership`], and returns whether it does. If

@@ -15,7 +15,7 @@ use crate::interface::timers::TimerKey;
 use crate::interface::upcoming::Upcoming;
 use crate::kept::entry::Live;
 use crate::kept::handle::Keep;
-use margay_types::SessionId;
+use margay_types::{OperationId, SessionId};
 
 /// The highest value that a command may declare as its `OUTPUT_BYTES_MAX`.
 pub const OUTPUT_BYTES_CEILING: usize = 64 << 10;
@@ -149,6 +149,16 @@ pub trait Machine: Sized + 'static {
     /// Margay also calls this at other times, for example to validate options, or to restore a machine that has no
     /// residual.
     fn new(options: Self::Options) -> Self;
+
+    /// Returns whether a client needs the role `admin` for this operation, in the current state. The result only
+    /// decides whether a request is accepted, and never changes the effect of a log entry.
+    ///
+    /// This is hidden because the JSON gateway, which has no state, enforces it only for the built-in machine `kv`.
+    #[doc(hidden)]
+    fn needs_admin(&self, operation: EncodedOperation<'_>) -> bool {
+        let _ = operation;
+        false
+    }
 
     /// Called when a session begins or ends, as part of applying the log entry that causes the change.
     fn on_session(
@@ -624,4 +634,12 @@ mod without_serde {
             }
         }
     }
+}
+
+/// A command or a query as a client has sent it: its id, and its encoded input.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug)]
+pub enum EncodedOperation<'a> {
+    Command(OperationId, &'a [u8]),
+    Query(OperationId, &'a [u8]),
 }

@@ -21,10 +21,11 @@ pub enum Caller<'a> {
     Anonymous,
     /// The user who logged in with the token that has this hash.
     Token(TokenHash),
-    /// A user whom the sender of the operation has authenticated, for example by a certificate.
+    /// A user whom the sender of the operation has authenticated, for example by a certificate. While users are
+    /// enabled, the sender needs the cluster's role `admin` on the keyspace.
     User(&'a str),
-    /// The sender of the operation, acting for itself. The store's users and roles do not restrict this caller. Only
-    /// the cluster's own access control does.
+    /// The sender of the operation, acting for itself. The store's users and roles do not restrict this caller.
+    /// While users are enabled, the sender needs the cluster's role `admin` on the keyspace.
     Owner,
 }
 

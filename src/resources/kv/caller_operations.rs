@@ -9,7 +9,7 @@ use super::accounts::require;
 use super::auth::{Access, As, Caller};
 use super::bounds::{DIRECT_STEPS_MAX, PUTS_MAX, RENEWALS_MAX};
 use super::commands::{
-    Committed, Compact, Grant, Lease, Put, Refused, Revoke, Step, Transaction, Txn,
+    Committed, Compact, Grant, Lease, PutAs, Refused, RenewAs, Revoke, Step, Transaction, Txn,
 };
 use super::keys::{Keys, Position};
 use super::machine::{COMMITTED_BYTES_MAX, Kv, SMALL_OUTPUT_BYTES, session_of};
@@ -23,19 +23,6 @@ use serde::{Deserialize, Serialize};
 
 /// The number of keys of a `PutAs` that are prefetched into the CPU cache at once.
 const PREFETCHED_KEYS: usize = 16;
-
-/// Renews leases for several callers. Returns the revision of the store, and the time to live of each lease, which is 0
-/// if the lease has ended. A renewal is refused unless its caller may write all keys of the lease. That does not affect
-/// the other renewals.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
-pub struct RenewAs<'a>(#[serde(borrow)] pub Vec<(Caller<'a>, i64)>);
-
-/// Puts keys for several callers, each put as a separate transaction. Returns the revision of each put, or the reason
-/// why it was refused. Needs version 4 of the machine.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
-pub struct PutAs<'a>(#[serde(borrow)] pub Vec<(Caller<'a>, Put<'a>)>);
 
 /// Pins the history for this session (`true`), or removes the pin (`false`). Send it with [`As`]. Pinned history stays
 /// readable with `At::Before` and `Changes`, even if it is compacted later. Pins are ignored when the store is nearly

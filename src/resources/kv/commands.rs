@@ -1,6 +1,6 @@
 //! Defines the basic commands of the `kv` machine, their outputs, and the machine's event.
 
-use super::auth::Denial;
+use super::auth::{Caller, Denial};
 use super::keys::Keys;
 use crate::shared_bytes::{whole, whole_or_none};
 use alloc::vec;
@@ -394,3 +394,16 @@ pub struct Listen(pub bool);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Moved(pub u64);
+
+/// Renews leases for several callers. Returns the revision of the store, and the time to live of each lease, which is 0
+/// if the lease has ended. A renewal is refused unless its caller may write all keys of the lease. That does not affect
+/// the other renewals.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
+pub struct RenewAs<'a>(#[serde(borrow)] pub Vec<(Caller<'a>, i64)>);
+
+/// Puts keys for several callers, each put as a separate transaction. Returns the revision of each put, or the reason
+/// why it was refused. Needs version 4 of the machine.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
+pub struct PutAs<'a>(#[serde(borrow)] pub Vec<(Caller<'a>, Put<'a>)>);

@@ -17,6 +17,7 @@ use super::commands::{Compact, FreeRoom, Listen, Moved, Refused, Step, Txn};
 use super::history::{GRACE, SHORT_GRACE};
 use super::keys::Position;
 use super::leases::LEASE_BYTES;
+use super::privileges::{bypasses_users, enables_users};
 use super::space_policy::{self, FLOOR_BYTES_MAX};
 use super::state::State;
 use super::tokens::Tokens;
@@ -25,8 +26,9 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::time::Duration;
 use margay_machine::{
-    Apply, Cleanup, Commit, Context, DecodeError, Fullness, Gauges, Machine, Residual,
-    SessionChange, SessionId, Sink, Stream, TimerKey, Upcoming, era_of, serial_at, shared,
+    Apply, Cleanup, Commit, Context, DecodeError, EncodedOperation, Fullness, Gauges, Machine,
+    Residual, SessionChange, SessionId, Sink, Stream, TimerKey, Upcoming, era_of, serial_at,
+    shared,
 };
 use serde::{Deserialize, Serialize};
 
@@ -321,6 +323,13 @@ impl Machine for Kv {
         match old.first_revision == new.first_revision {
             true => Ok(()),
             false => Err("first_revision cannot change"),
+        }
+    }
+
+    fn needs_admin(&self, operation: EncodedOperation<'_>) -> bool {
+        match self.state.added.accounts.is_enabled {
+            true => bypasses_users(operation),
+            false => enables_users(operation),
         }
     }
 

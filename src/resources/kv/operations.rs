@@ -1,12 +1,15 @@
 //! Assigns the numeric ids of all commands and queries of the `kv` machine. The last line, `residual`, declares that
 //! the machine serialises its own state for checkpoints, through the trait `Residual`.
+//!
+//! While users are enabled, a new operation needs the role `admin` until `privileges` lists its id.
 
 use super::auth::{
     As, Authorize, KeepTokens, KeepTokensFor, Login, Manage, Names, PasswordOf, Permissions, Salt,
 };
-use super::caller_operations::{Follow, Overview, Pin, PutAs, RenewAs};
+use super::caller_operations::{Follow, Overview, Pin};
 use super::commands::{
-    Compact, FreeRoom, Grant, Listen, Remaining, Renew, Revoke, Stage, Staged, Transaction, Txn,
+    Compact, FreeRoom, Grant, Listen, PutAs, Remaining, Renew, RenewAs, Revoke, Stage, Staged,
+    Transaction, Txn,
 };
 use super::grace_operations::{Attend, Attendance, GrantWithGrace};
 use super::machine::Kv;

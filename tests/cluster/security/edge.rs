@@ -268,6 +268,95 @@ fn a_door_gives_each_caller_its_own_role_and_a_revocation_ends_its_watch() {
 }
 
 #[test]
+fn only_an_administrator_of_the_store_bypasses_its_users_at_a_node_or_a_gateway() {
+    let (cluster, certs) = secured(&[1]);
+    certs.administer(&cluster, "keyspace create locks --machine kv");
+    certs.administer(&cluster, "access grant app write locks");
+    certs.administer(&cluster, "kv put locks secret s3cret");
+    let gateway = Edge::start(&cluster, &certs, &["gateway"]);
+    certs.administer(&cluster, "access grant edge admin locks");
+    let changes = r#"{"keys":{"From":""},"from":{"revision":0,"change":0}}"#;
+    let bypasses = [
+        ("query", "AuthorizeAs", r#"["Owner","Root"]"#),
+        ("query", "AuthorizeAs", r#"[{"User":"root"},"Root"]"#),
+        ("query", "Follow", changes),
+        (
+            "call",
+            "PutAs",
+            r#"[["Owner",{"key":"a","value":"b","lease":0}]]"#,
+        ),
+        ("call", "ManageAs", r#"["Owner","Disarm"]"#),
+    ];
+    let demand_outcome = |exit: i32, status: u16| {
+        for (verb, name, input) in bypasses {
+            certs.exits(
+                &cluster,
+                ("app", &format!("{verb} locks {name} {input}")),
+                exit,
+            );
+            let kind = if verb == "call" {
+                "commands"
+            } else {
+                "queries"
+            };
+            gateway.answers(
+                &certs,
+                "app",
+                (&format!("/v1/locks/{kind}/{name}"), input),
+                status,
+            );
+        }
+        certs.exits(&cluster, ("app", "kv get locks secret"), exit);
+    };
+    demand_outcome(0, 200);
+
+    let manage = |change: &str| format!(r#"call locks ManageAs ["Owner",{change}]"#);
+    certs.administer(&cluster, &manage(r#"{"AddUser":["root",null]}"#));
+    certs.administer(&cluster, &manage(r#"{"GrantRole":["root","root"]}"#));
+    certs.exits(&cluster, ("app", &manage(r#""Enable""#)), 5);
+    certs.administer(&cluster, &manage(r#""Enable""#));
+    demand_outcome(5, 403);
+    let mut socket = gateway.socket(&certs, (&certs, "app"));
+    socket.command(r#""command":"ManageAs","input":["Owner","Disable"]"#);
+    socket.hears("app needs the role admin on locks");
+    certs.exits(
+        &cluster,
+        ("app", r#"query locks AuthorizeAs ["Anonymous","Any"]"#),
+        0,
+    );
+
+    certs.administer(&cluster, "access grant app admin locks");
+    demand_outcome(0, 200);
+}
+
+#[test]
+fn a_door_serves_a_store_with_users_only_as_its_administrator() {
+    let (cluster, certs) = secured(&[1]);
+    certs.administer(&cluster, "keyspace create etcd --machine kv");
+    let door = Edge::start(&cluster, &certs, &["etcd"]);
+    for (call, status) in [
+        (
+            ("/v3/auth/user/add", r#"{"name":"root","password":"a"}"#),
+            200,
+        ),
+        (
+            ("/v3/auth/user/grant", r#"{"user":"root","role":"root"}"#),
+            200,
+        ),
+        (("/v3/auth/enable", "{}"), 403),
+    ] {
+        door.answers(&certs, ADMIN, call, status);
+    }
+    certs.administer(&cluster, r#"call etcd ManageAs ["Owner","Enable"]"#);
+    door.http.says("/health", 503, "");
+    door.process().says("admin if the store has users");
+    let refusal = certs.exits(&cluster, ("edge", "etcd --listen 127.0.0.1:0"), 5);
+    assert!(refusal.contains("grant PRINCIPAL admin etcd"), "{refusal}");
+    certs.administer(&cluster, "access grant edge admin etcd");
+    door.http.says("/health", 200, "");
+}
+
+#[test]
 fn a_lock_outlives_a_change_of_authority_at_a_gateway_and_ends_with_its_role() {
     let (cluster, certs) = secured(&[1]);
     certs.administer(&cluster, "keyspace create locks --machine lock");

@@ -17,8 +17,8 @@ use crate::local::parent_node::ParentNodeOption;
 use crate::local::{door, heartbeat, logging};
 use crate::terminal::{Console, Globals, Outcome, version};
 use clap::Args;
-use margay_client::ClientError;
 use margay_client::operator::PAUSE;
+use margay_client::{ClientError, Refusal};
 use margay_doors::etcd::{Door, Settings};
 use margay_engine::codes::{Code, Exit, Failure, program};
 use margay_json::Catalog;
@@ -184,6 +184,15 @@ pub(super) fn open(
                     .with("keyspace", keyspace)
                     .with("reason", error)
                     .remedy("a server of your own must leave the name `kv` to the ready machine"));
+            }
+            Err(ClientError::Refused(Refusal::DENIED)) => {
+                return Err(Failure::new(Code::AccessDenied)
+                    .with("keyspace", keyspace)
+                    .with(
+                        "reason",
+                        "a door needs the role write, or admin if its store has users",
+                    )
+                    .remedy(format!("margay access grant PRINCIPAL admin {keyspace}")));
             }
             door => return door.map_err(|error| client_failure(&endpoints, error)),
         }

@@ -115,7 +115,8 @@ pub(super) const UNPROTECTED: Explanation = Explanation {
 
 pub(super) const ACCESS_DENIED: Explanation = Explanation {
     meaning: "The certificate was accepted, but its principal lacks the role for this request, or asks for the session \
-              of another one. The log of the node, door or gateway names the principal and the role.",
+              of another one. The log of the node, door or gateway names the principal and the role. While a store has \
+              etcd's users, only the role admin may bypass them, as `margay kv get` and doors do.",
     danger: "A session ends when its principal may not even read its keyspace.",
     done: "Margay refused the request before anything was written. The refusal is counted and logged.",
     remedy: "An administrator sees the roles with `margay access list`, and gives one with `margay access grant`. The \

@@ -24,7 +24,7 @@
 //! | `skip` | how a machine callback that fails on every replica is skipped |
 //! | `damage` | what happens to a segment of the log that cannot be read |
 //! | `log_writes` | when the collected records are written to disk |
-//! | `owners` | which authenticated identity may use a session |
+//! | `owners` | which authenticated identity may use a session, or an operation for administrators |
 //! | `journal`, `slow_machine`, `reports` | what is reported to the node's text log and to the layers above |
 //!
 //! Invariants, which hold for all of these modules:
@@ -53,7 +53,7 @@ pub(crate) mod journal;
 pub(crate) mod leader_balance;
 mod log_writes;
 pub(crate) mod members;
-mod owners;
+pub(crate) mod owners;
 pub(crate) mod pressure;
 pub(crate) mod quiescence;
 mod reports;

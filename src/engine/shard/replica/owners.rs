@@ -1,5 +1,5 @@
 //! Restricts each client session to the *principal* that owns it. A principal is the identity in a client's TLS
-//! certificate.
+//! certificate. Also refuses the operations that a state machine reserves for administrators.
 //!
 //! A connection without TLS has no principal. As long as the node accepts such connections, they may use any session.
 //! This lets a client switch between TLS and plain connections while its cluster changes its TLS mode.
@@ -9,11 +9,34 @@ use crate::limits::SESSIONS_RESERVED_DIVISOR;
 use crate::shard::parts::requests::requester::NOT_READY;
 use crate::shard::parts::{ConnectionId, Environment, Requester};
 use crate::shard::replica::{Group, Leader, ShardContext};
-use margay_machine::Ownership;
+use margay_machine::{EncodedOperation, Host, Ownership};
 use margay_raft::EntryKind;
 use margay_types::{ClientId, PrincipalId, Rules, SessionId};
 use margay_wire::refusal::Refusal;
 use zerocopy::IntoBytes;
+
+/// Fails if the state machine reserves `operation` for the role `admin`. Called for a connection whose principal lacks
+/// that role.
+pub(crate) fn refuse_reserved<S: Environment>(
+    host: &Host,
+    context: &mut ShardContext<S>,
+    connection: ConnectionId,
+    operation: EncodedOperation<'_>,
+) -> Result<(), Refusal> {
+    if !host.needs_admin(operation) {
+        return Ok(());
+    }
+    let origins = &context.origins;
+    let name = origins
+        .principal(connection)
+        .map_or("a client", |it| &it.name);
+    let address = origins.address_of(connection).unwrap_or_default();
+    let text = format!(
+        "{name} at {address} needs the role admin on the store to enable or bypass etcd's users"
+    );
+    context.record(Code::AccessDenied, &text);
+    Err(Refusal::DENIED)
+}
 
 impl Group {
     /// Checks that the principal of `connection` may use the session of `client`.

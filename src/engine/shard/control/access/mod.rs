@@ -6,7 +6,9 @@
 //! shards. Each shard compares its requests with the grants, using `required_role`. A request is then allowed, denied,
 //! or must be retried later.
 //!
-//! In addition, `replica::owners` lets a session serve only the principal that owns it.
+//! In addition, `replica::owners` lets a session serve only the principal that owns it. And a state machine can reserve
+//! operations for the role `admin`, depending on its state. Such a command is checked here, and such a query when it is
+//! answered.
 //!
 //! Invariants:
 //! * After a start, a node knows no grants until its replica of group 0 has caught up with a leader, because the grants
@@ -21,12 +23,14 @@ use crate::shard::control::SystemGroup;
 use crate::shard::parts::requests::requester::NOT_READY;
 use crate::shard::parts::requests::requester_kind::DecodedRequest;
 use crate::shard::parts::{ConnectionId, Environment, Outbox, Requester, SiblingPayload};
-use crate::shard::replica::{Groups, ShardContext, journal};
+use crate::shard::replica::{Group, Groups, ShardContext, journal, owners};
+use margay_machine::{CommandView, EncodedOperation};
 use margay_types::{GroupId, Rules};
 use margay_wire::admin::access::{
     AccessChange, AccessRead, AccessTable, Callers, CallersRequest, Grant, Role,
 };
 use margay_wire::admin::security::SecurityReport;
+use margay_wire::client::ClientRequest;
 use margay_wire::refusal::Refusal;
 use required_role::RequiredRole;
 use std::sync::Arc;
@@ -196,11 +200,64 @@ impl Access {
             let must_wait = matches!(need, RequiredRole::InKeyspace(_, Role::Admin))
                 && journal::has_many_commands(context)
                 && !RequiredRole::ClusterAdmin.is_met(table, &principal.name);
-            return if must_wait { Err(NOT_READY) } else { Ok(()) };
+            return match must_wait {
+                true => Err(NOT_READY),
+                false => self.check_reserved_command(groups, context, connection, request),
+            };
         }
         let text = format!("{} at {} needs {need}", principal.name, origin.address);
         context.record(Code::AccessDenied, &text);
         Err(Refusal::DENIED)
+    }
+
+    /// Returns whether the connection has a principal that lacks the role `admin` in the keyspace of `group`.
+    pub(crate) fn lacks_admin<S: Environment>(
+        &self,
+        context: &ShardContext<S>,
+        connection: ConnectionId,
+        group: &Group,
+    ) -> bool {
+        let origin = context.origins.get(connection);
+        origin
+            .and_then(|it| it.principal_to_check())
+            .is_some_and(|principal| {
+                let need =
+                    RequiredRole::InKeyspace(group.identity.description().keyspace(), Role::Admin);
+                !self
+                    .table
+                    .as_ref()
+                    .is_some_and(|it| need.is_met(it, &principal.name))
+            })
+    }
+
+    /// Fails if the request is a command that its state machine reserves for the role `admin`, and the principal lacks
+    /// that role. Only the leader decides, because other replicas refuse commands anyway.
+    fn check_reserved_command<S: Environment>(
+        &self,
+        groups: &Groups,
+        context: &mut ShardContext<S>,
+        connection: ConnectionId,
+        request: &DecodedRequest<'_>,
+    ) -> Result<(), Refusal> {
+        let (group, payload) = if let DecodedRequest::Client(ClientRequest::Command(it)) = request {
+            let attachment = context.attachments.find(connection, it.attachment.0);
+            (attachment.map(|it| it.group), it.payload)
+        } else if let DecodedRequest::Client(ClientRequest::LooseCommand(it)) = request {
+            (Some(it.group), it.payload)
+        } else {
+            return Ok(());
+        };
+        let group = group.and_then(|it| groups.get(&it));
+        let group = group.filter(|it| it.is_leading() && self.lacks_admin(context, connection, it));
+        let Some((group, command)) = group.zip(CommandView::decode(payload).ok()) else {
+            return Ok(());
+        };
+        // The state of a new leader may be older than the command that has reserved the operation.
+        if !group.has_applied_own_term() {
+            return Err(NOT_READY);
+        }
+        let operation = EncodedOperation::Command(command.operation, command.bytes);
+        owners::refuse_reserved(&group.machine.host, context, connection, operation)
     }
 }
 

@@ -55,12 +55,12 @@ pub(crate) enum QueryOption {
 
 impl Group {
     /// Handles a query from a client. `session` needs no validation here, because it was checked when it was attached
-    /// to the connection.
+    /// to the connection. `lacks_admin` says whether the client lacks the role `admin` in this keyspace.
     pub(crate) fn on_query<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         to: Requester,
-        session: Option<SessionId>,
+        (session, lacks_admin): (Option<SessionId>, bool),
         query: &Query<'_>,
         option: QueryOption,
     ) {
@@ -99,6 +99,7 @@ impl Group {
         let pending = PendingQuery {
             to,
             session,
+            lacks_admin,
             operation: query.operation,
             payload: query.payload.to_vec(),
             index: seen,

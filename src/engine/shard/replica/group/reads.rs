@@ -17,8 +17,8 @@ use crate::limits::{
 use crate::shard::parts::requests::requester::{Freshness, Purpose};
 use crate::shard::parts::{Clock, Environment, Notice, Outbox, Requester};
 use crate::shard::replica::group::answers;
-use crate::shard::replica::{Group, ShardContext, Task};
-use margay_machine::{Host, Outcome, QueryError};
+use crate::shard::replica::{Group, ShardContext, Task, owners};
+use margay_machine::{EncodedOperation, Host, Outcome, QueryError};
 use margay_raft::ReadId;
 use margay_types::mutant::{self, Mutant};
 use margay_types::{GroupId, Index, OperationId, SequenceNumber, SessionId, Term};
@@ -31,6 +31,8 @@ use std::collections::BTreeMap;
 pub(crate) struct PendingQuery {
     pub(super) to: Requester,
     pub(super) session: Option<SessionId>,
+    /// Whether the client lacks the role `admin`, for which the machine may reserve the query.
+    pub(super) lacks_admin: bool,
     pub(super) operation: OperationId,
     pub(super) payload: Vec<u8>,
     /// The index that the machine must have applied.
@@ -51,6 +53,7 @@ impl PendingQuery {
         Self {
             to,
             session: None,
+            lacks_admin: false,
             operation: OperationId::new(0),
             payload: Vec::new(),
             index: Index::ZERO,
@@ -398,6 +401,16 @@ fn answer<S: Environment>(
         index: host.applied_index(),
         events,
     };
+    // Check this in the state that answers. When the query arrived, the replica may have been far behind.
+    let (connection, query) = (
+        pending.to.connection,
+        EncodedOperation::Query(pending.operation, &pending.payload),
+    );
+    if pending.lacks_admin
+        && let Err(refusal) = owners::refuse_reserved(host, context, connection, query)
+    {
+        return context.refuse(pending.to, head, &refusal);
+    }
     let mut output = context.responses.take_output();
     match host.answer(
         pending.operation,

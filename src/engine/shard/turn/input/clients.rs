@@ -298,13 +298,16 @@ impl<S: Environment> Shard<S> {
                 .then_some(Some(attachment.session))
                 .ok_or(Refusal::BadRequest)?
         };
+        let lacks_admin = self.context.origins.has_limited()
+            && (self.groups.get(&query.group))
+                .is_some_and(|it| self.access.lacks_admin(&self.context, to.connection, it));
         let (group, context) = self.client_group(query.group)?;
         context.meters.on_query();
         context
             .meters
             .load_mut()
             .count(query.group, &mut group.operations, 1);
-        group.on_query(context, to, session, &query, option);
+        group.on_query(context, to, (session, lacks_admin), &query, option);
         if let Some(session) = session {
             group.note_session_activity(context, session);
         }

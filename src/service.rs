@@ -36,7 +36,7 @@ use margay_node::runtime::{
 };
 use margay_raft::Options;
 use margay_raft::options::Window;
-use margay_types::{Incarnation, ProcessLife, ShardId};
+use margay_types::{Incarnation, ProcessLife, ShardId, Ticks};
 use margay_wire::admin::{Durability, IoReport, IoSettings, Services};
 use rustix::rand::{GetRandomFlags, getrandom};
 use std::io::ErrorKind;
@@ -460,6 +460,10 @@ fn facts(
                 messages_max: limits::FOLLOWER_WINDOW_MESSAGES,
                 bytes_max: limits::FOLLOWER_WINDOW_BYTES as u64,
                 fast_bytes_max: limits::FOLLOWER_FAST_WINDOW_BYTES as u64,
+            },
+            listen_ticks: match config.skips_listening {
+                true => Ticks::new(0),
+                false => Options::default().listen_ticks,
             },
             ..Options::default()
         },

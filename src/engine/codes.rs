@@ -330,6 +330,9 @@ codes! {
     LittleHeadroom = 227, Done, "the next checkpoints may not fit on the disk";
     /// A group has a leader, but commits nothing, because no quorum stores its entries.
     CommitsNothing = 228, Done, "a group commits nothing";
+    /// A replica has restarted as its group's only voter. Its disk may be an old copy, so it waits for other members to
+    /// make contact before it serves.
+    SoleVoterListens = 230, Done, "a sole voter listens for other members";
     /// `keyspace delete` has begun and has not ended. The groups that it has sealed serve no clients.
     BeingDeleted = 234, NotReached, "a keyspace is being deleted";
     /// Replicas on this node are no longer members of their groups. Usually the node has deleted them.

@@ -143,6 +143,9 @@ pub struct Replica {
     /// sole voter. It is at least the minimum election timeout at startup, so that it outlasts any lease that relied on
     /// this replica before.
     pub(crate) silent_start_ticks: u32,
+    /// The ticks for which this replica still listens for other members before it campaigns (see `sole_voter`). `None`
+    /// unless it restarted as the only voter, and has been the only voter ever since.
+    pub(crate) listen_left_ticks: Option<u32>,
     /// Ticks since this replica last heard from a leader, started, or left quiescence (an idle state without
     /// heartbeats). While this is below the minimum election timeout, the replica refuses to vote, except in a
     /// leadership transfer.
@@ -249,6 +252,7 @@ impl Replica {
             random: Random::new(seed),
             age_ticks: 0,
             silent_start_ticks: min.number(),
+            listen_left_ticks: None,
             since_leader_ticks: 0,
             election_ticks: 0,
             election_timeout_ticks: 0,

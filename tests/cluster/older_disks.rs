@@ -1,7 +1,8 @@
 //! A node gets an older copy of its data directory back.
 
 use crate::harness::{
-    Cluster, Node, copy_data, eventually, put_copy_back, replica, wait_for_written_commit,
+    Cluster, Node, copy_data, demand_logged, eventually, margay, put_copy_back, replica,
+    wait_for_written_commit,
 };
 use margay_types::GroupId;
 
@@ -101,5 +102,60 @@ fn a_group_that_cannot_do_without_an_older_disk_is_named_until_it_is_acknowledge
         named.ok_or(format!("{health:?}"))
     });
     cluster.succeeds(&["group", "acknowledge", &group.to_string()]);
+    cluster.succeeds(&["health", "--wait"]);
+}
+
+/// The copy is from before the other two nodes joined, so it knows no peer.
+#[test]
+fn an_old_copy_of_a_sole_voter_neither_serves_old_data_nor_stops_the_others() {
+    let mut cluster = Cluster::blank_with_shards(&[2]);
+    let first = cluster.nodes[0].address();
+    cluster.succeeds(&["bootstrap", "--name", "prod", "--nodes", &first]);
+    cluster.succeeds(&["keyspace", "create", "users", "--machine", "map"]);
+    cluster.succeeds(&["kv", "put", "users", "ada", "old"]);
+    assert!(!cluster.nodes[0].log().contains("M230"), "it has listened");
+    cluster.nodes[0].stop();
+    copy_data(&cluster.nodes[0]);
+    cluster.nodes[0].start();
+    demand_logged(&cluster.nodes[0], "M230");
+    cluster.succeeds(&["health", "--wait"]);
+    for name in ["n2", "n3"] {
+        let mut new = cluster.stranger(name);
+        new.start();
+        cluster.succeeds(&["node", "join", &new.address()]);
+        cluster.nodes.push(new);
+    }
+    cluster.succeeds(&["health", "--wait"]);
+    cluster.succeeds(&["kv", "put", "users", "ada", "new"]);
+    let at_copy = |words: &[&str]| {
+        let mut command = margay(&["-e", &first, "--timeout", "20s"]);
+        let output = command.args(words).output().unwrap();
+        assert!(output.status.success(), "{words:?}: {output:?}");
+        String::from_utf8_lossy(&output.stdout).trim().to_owned()
+    };
+
+    cluster.nodes[0].stop();
+    put_copy_back(&cluster.nodes[0]);
+    cluster.nodes[0].start();
+    assert_eq!(at_copy(&["kv", "get", "users", "ada"]), "new");
+    at_copy(&["kv", "put", "users", "bob", "paid"]);
+    cluster.succeeds(&["health", "--wait"]);
+
+    // This time no member reaches the copy, and it leads.
+    cluster.nodes.iter_mut().for_each(Node::kill);
+    put_copy_back(&cluster.nodes[0]);
+    cluster.nodes[0].start();
+    at_copy(&["kv", "put", "users", "bob", "lost"]);
+    cluster.nodes[1..].iter_mut().for_each(Node::start);
+    eventually("both replicas of the copy have stopped", || {
+        let health = cluster.nodes[0].status()?.health;
+        let stopped = health.iter().filter(|it| it.code == 205).count();
+        (stopped == 2).then_some(()).ok_or(format!("{health:?}"))
+    });
+    let read = cluster.succeeds(&["kv", "get", "users", "bob"]);
+    assert_eq!(read.trim(), "paid");
+    for group in ["0", "1"] {
+        cluster.succeeds(&["group", "replace", group, "--node", "1"]);
+    }
     cluster.succeeds(&["health", "--wait"]);
 }

@@ -75,6 +75,7 @@ mod shelf;
 mod silent_disk;
 mod skips;
 mod slots;
+mod sole_voters;
 mod spreading;
 mod stopping;
 mod stranger;

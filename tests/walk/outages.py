@@ -16,7 +16,7 @@ DRAINED = 371
 
 def outages(stage: Stage) -> None:
     """Any nodes are killed, stopped, paused or cut off, however few replicas their groups have."""
-    # A copy from the time of an only voter is a stated limit.
+    # A copy from the time of an only voter serves its old data if it is cut off.
     stage.forget_older_disks()
     with operators(stage, replicas_min=1):
         for _ in range(stage.draw.randint(1, 2)):

@@ -188,6 +188,7 @@ impl Code {
             Self::EntriesSetAside => &history::ENTRIES_SET_ASIDE,
             Self::GroupForked => &history::GROUP_FORKED,
             Self::OlderDiskInUse => &twins::OLDER_DISK_IN_USE,
+            Self::SoleVoterListens => &twins::SOLE_VOTER_LISTENS,
             Self::ReplicasLeft => &history::REPLICAS_LEFT,
             Self::KeyspaceFull => &log::KEYSPACE_FULL,
             Self::LittleMemory => &memory::LITTLE_MEMORY,

@@ -98,6 +98,9 @@ pub struct Config {
     pub memory_limit_bytes: Option<u64>,
     /// `election.least_ms`: the minimum election timeout of this node.
     pub election_timeout_min_ms: u64,
+    /// Whether the only voter of a group serves at once after a restart, instead of listening for other members first.
+    /// This is no setting: only `margay dev` asks for it.
+    pub skips_listening: bool,
     /// `security.*`: the TLS settings. `None` if the node uses no TLS.
     pub security: Option<SecurityConfig>,
     /// The key and the address of a `listen` setting that would let strangers in: the address is not loopback, the node
@@ -220,6 +223,7 @@ impl Config {
             services,
             memory_limit_bytes: memory_limit_bytes?,
             election_timeout_min_ms: timeout_ms?,
+            skips_listening: false,
             data: data?,
             listen: listen?,
             http_listen: http_listen?,

@@ -58,6 +58,10 @@ pub(super) fn findings(snapshot: &Snapshot) -> Vec<Finding> {
             );
         }
     }
+    if snapshot.samples().any(|it| it.listening_replicas > 0) {
+        let text = "it will serve in a few seconds".to_owned();
+        add_finding(Code::SoleVoterListens, text);
+    }
     if snapshot.samples().any(|sample| sample.is_rewriting) {
         add_finding(Code::DamageFound, "it writes segments again".to_owned());
     }
@@ -124,6 +128,7 @@ mod tests {
             is_disk_hung: false,
             is_rewriting: false,
             starting_replicas: 0,
+            listening_replicas: 0,
             peers: [(NodeId::new(2), ("n2:7400".to_owned(), false))].into(),
             counts: Counts::default(),
             expiry_seconds: None,
@@ -173,6 +178,7 @@ mod tests {
         assert_unready(|it| it.is_rewriting = true, Code::DamageFound);
         assert_unready(|it| it.is_stopping = true, Code::NodeStopping);
         assert_unready(|it| it.starting_replicas = 1, Code::NodeRecovering);
+        assert_unready(|it| it.listening_replicas = 1, Code::SoleVoterListens);
         assert_unready(|it| it.formation = Formation::Blank, Code::NotFormed);
         assert_unready(
             |it| it.state = Some(NodeState::Joining),

@@ -36,7 +36,7 @@
 //! **Split.** If a leader's log contradicts an entry that this replica has committed, the logs diverged before the
 //! rollback was detected. Clients may have seen both entries succeed, so neither side may delete its entry. This
 //! replica becomes split. If it is a voter, the leader becomes split too. Each records which member it disagrees with
-//! (see `evidence`).
+//! (see `evidence`). The module `sole_voter` describes an exception, in which the leader continues.
 //!
 //! The module `lineage` detects more cases of divergence, by comparing the terms of the two logs. Once that comparison
 //! is enabled, a split replica ignores appends.
@@ -274,8 +274,8 @@ impl Replica {
         effects.push(Effect::StandingChanged { standing });
     }
 
-    /// Marks this replica as split and notifies the leader. Called when an append contradicts the committed entry at
-    /// `index`.
+    /// Marks this replica as split, and notifies the leader unless this replica is an outdated sole voter. Called when
+    /// an append contradicts the committed entry at `index`.
     pub(crate) fn report_contradiction(
         &mut self,
         from: ReplicaNumber,
@@ -289,6 +289,9 @@ impl Replica {
         );
         let committed = self.log.position_at(index).unwrap_or(self.log.floor());
         self.split(from, committed, effects);
+        if self.is_outdated_by(from) {
+            return;
+        }
         let term = self.hard_state.term;
         let contradiction = Contradiction { term, committed };
         self.send(from, Message::Contradiction(contradiction), effects);

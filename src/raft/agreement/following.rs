@@ -198,7 +198,10 @@ impl Replica {
     /// disk rollback.
     pub(crate) fn try_follow(&mut self, from: ReplicaNumber, effects: &mut Vec<Effect>) -> bool {
         match &self.role {
-            RoleState::Leader(_) => return false,
+            RoleState::Leader(_) => {
+                self.on_rival_leader(from, effects);
+                return false;
+            }
             RoleState::PreCandidate(_) | RoleState::Candidate(_) => {
                 self.become_follower(self.hard_state.term, effects);
             }
@@ -214,6 +217,7 @@ impl Replica {
         follower.leader = Some(from);
         self.since_leader_ticks = 0;
         self.election_ticks = 0;
+        self.listen_again(from);
         if known.is_none() {
             self.memory.note_term(from, self.hard_state.term);
             self.memory.note_contact(from);

@@ -19,7 +19,7 @@
 //!    reports its last index at startup, and A sees that B had acknowledged more.
 //!
 //! In the first two cases, A becomes *split*: it counts towards no quorum until an operator decides which log to keep
-//! (see `fence`). The leader becomes split too, unless A is a non-voter.
+//! (see `fence`). The leader becomes split too, unless A is a non-voter, or knows no other voter (see `sole_voter`).
 //!
 //! In the third case A cannot tell whether the entry was committed, so only A becomes split. B's report may arrive
 //! late. A replica that has just started therefore waits briefly to hear from all voters before it deletes entries. If
@@ -265,7 +265,7 @@ impl Replica {
     }
 
     /// Compares the leader's lineage with the local one. If the leader's lineage contradicts a committed entry, this
-    /// replica becomes split and sends its committed lineage to the leader.
+    /// replica becomes split. It sends its committed lineage to the leader, unless it is an outdated sole voter.
     ///
     /// Otherwise this replica does three things:
     /// * It records any conflict with its uncommitted entries, and becomes split if they may in fact have been
@@ -281,7 +281,10 @@ impl Replica {
         let (term, committed) = (self.hard_state.term, self.committed_lineage());
         if let Some(index) = committed.find_divergence(lineage) {
             self.split(leader, Position { term, index }, effects);
-            return self.send_lineage(leader, LineageBody::Committed(committed), effects);
+            if !self.is_outdated_by(leader) {
+                self.send_lineage(leader, LineageBody::Committed(committed), effects);
+            }
+            return;
         }
         let (floor, stable) = (self.log.floor().index, self.stable_index);
         let last = self.log.last_index();

@@ -398,6 +398,9 @@ impl Replica {
         if let Some(recall) = &mut self.memory.recall {
             recall.is_startup_check &= !self.is_sole_voter;
         }
+        if !self.configuration().is_only_voter(self.number) {
+            self.listen_left_ticks = None;
+        }
     }
 
     /// Computes the flags `(alone, all_vote)`:

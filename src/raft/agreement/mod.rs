@@ -7,11 +7,12 @@
 //! * `refill` installs a snapshot on a replica that cannot catch up from the log.
 //!
 //! Raft assumes that a member never forgets its *promises*: its term, its vote, and the entries that it acknowledged. A
-//! disk that was rolled back, for example to a VM snapshot, breaks this assumption. Three modules deal with rollbacks:
+//! disk that was rolled back, for example to a VM snapshot, breaks this assumption. Four modules deal with rollbacks:
 //!
 //! * `recollection` detects that a member has forgotten promises.
 //! * `fence` keeps such a member out of all quorums until it has caught up.
 //! * `lineage` detects logs that diverged before the rollback was noticed.
+//! * `sole_voter` handles a rollback to a time when the replica was its group's only voter.
 //!
 //! Invariants:
 //! * A follower acknowledges entries only when they are durable, and never truncates an entry that it knows to be
@@ -31,3 +32,4 @@ mod lineage;
 mod reads;
 mod recollection;
 mod replication;
+mod sole_voter;

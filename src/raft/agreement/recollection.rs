@@ -83,7 +83,9 @@ impl Replica {
     /// Sends the messages that `member` may have missed while it was disconnected. A leader sends the list of its log's
     /// terms (see `lineage`). A replica repeats its recall request if `member` has not responded to it.
     pub fn resend_after_connect(&mut self, member: ReplicaNumber, effects: &mut Vec<Effect>) {
-        self.send_own_lineage(member, effects);
+        if !self.await_reminder_of(member) {
+            self.send_own_lineage(member, effects);
+        }
         let recall = self.memory.recall.as_ref();
         if recall.is_some_and(|recall| !recall.responders.contains(&member)) {
             self.send_recall(member, effects);
@@ -92,7 +94,8 @@ impl Replica {
     }
 
     /// Extends the silent start (the period after startup in which this replica does not vote) to at least one minimum
-    /// election timeout from now. Does nothing if the period is over.
+    /// election timeout from now. Does nothing if the period is over. Likewise extends the time for which a sole voter
+    /// listens.
     ///
     /// Call this repeatedly until the other replicas on the same disk have contacted their groups. One of those
     /// replicas may still discover that the disk was rolled back.
@@ -100,6 +103,9 @@ impl Replica {
         if self.is_in_silent_start() {
             let until_ticks = self.age_ticks + self.options.election_ticks_min.number();
             self.silent_start_ticks = self.silent_start_ticks.max(until_ticks);
+        }
+        if self.is_listening() {
+            self.listen_left_ticks = Some(self.options.listen_ticks.number());
         }
     }
 
@@ -352,7 +358,7 @@ impl Replica {
 
     /// Returns whether `replica` was removed from the group. A replica that is yet to be added is not mistaken for a
     /// removed one, because its number is greater than all numbers used so far.
-    fn was_removed(&self, replica: ReplicaNumber) -> bool {
+    pub(crate) fn was_removed(&self, replica: ReplicaNumber) -> bool {
         let configs = || self.configurations.iter().map(|(_, it)| it);
         configs().all(|it| !it.is_member(replica))
             && configs().any(|it| it.greatest_number() >= replica)

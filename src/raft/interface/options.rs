@@ -50,6 +50,10 @@ pub struct Options {
     /// members' acknowledgements, and serves to detect that a member's disk was rolled back. Some changes are saved at
     /// once.
     pub memory_write_ticks: Ticks,
+    /// How long a group's only voter waits after a restart before it campaigns. If its disk is an old copy, the group
+    /// may have other voters by now, and they need this time to make contact. Margay's nodes redial a peer within
+    /// two seconds, and the default allows three.
+    pub listen_ticks: Ticks,
 }
 
 impl Options {
@@ -77,6 +81,7 @@ impl Default for Options {
             append_bytes_max: 512 << 10,
             tail_entries_max: 65_536,
             memory_write_ticks: Ticks::new(100),
+            listen_ticks: Ticks::new(300),
         }
     }
 }

@@ -5,7 +5,8 @@
 //!   nor a pre-vote, and ignores the term of the request. The only exception is an election that the leader itself
 //!   initiated (thesis 4.2.3, 6.4.1).
 //! * **Silent start.** After startup, a replica does not know when it last heard from a leader. So for at least one
-//!   minimum election timeout, it grants no votes and does not campaign. The sole voter of a group does not wait.
+//!   minimum election timeout, it grants no votes and does not campaign. The sole voter of a group has no silent start,
+//!   but waits after a restart for another reason (see `sole_voter`).
 //!
 //! A replica whose term is greater than the leader's can still rejoin the group. It responds to the leader's messages
 //! with its own term, which makes the leader step down. Its refusal of a pre-vote carries its term too.
@@ -72,6 +73,7 @@ impl Replica {
         request: PreVote,
         effects: &mut Vec<Effect>,
     ) {
+        self.fence_if_unknown_voter(from, request.term, effects);
         let granted = request.term > self.hard_state.term
             && self.is_up_to_date(request.last)
             && self.is_known_member()
@@ -269,6 +271,7 @@ impl Replica {
         self.may_be_voter()
             && self.is_intact()
             && !self.is_in_silent_start()
+            && !self.is_listening()
             && !self.lacks_first_snapshot()
             && !self.is_disk_stalled()
             && self.hard_state.term < Term::new(u32::MAX)

@@ -57,6 +57,7 @@ impl Replica {
             Some(Box::new(self.with_inherited_plan(new_configuration)));
         self.memory.evidence = None;
         self.memory.recall = None;
+        self.listen_left_ticks = None;
         self.become_follower(self.hard_state.term, effects);
         // Keep only the first configuration, which is the committed one, and replace its members.
         self.configurations.truncate(1);

@@ -107,6 +107,9 @@ impl Replica {
             self.ticks_until_due()
         );
         self.age_ticks = self.age_ticks.saturating_add(ticks);
+        if let Some(left) = &mut self.listen_left_ticks {
+            *left = left.saturating_sub(ticks);
+        }
         self.since_leader_ticks = self.since_leader_ticks.saturating_add(ticks);
         self.memory.since_write_ticks = self.memory.since_write_ticks.saturating_add(ticks);
         self.durability.count_ticks(ticks);
@@ -197,14 +200,16 @@ impl Replica {
     }
 
     /// Returns the ticks until the election timeout expires. Returns 1 if this replica is the only voter and can start
-    /// a campaign, because it need not wait for the timeout.
+    /// a campaign, because it need not wait for the timeout. A listening sole voter is also due when it stops listening.
     fn election_due_ticks(&self) -> u32 {
         let waits_for_own_vote = matches!(self.role, RoleState::Candidate(_));
         if self.is_sole_voter() && !waits_for_own_vote && self.can_campaign() {
             return 1;
         }
+        let listen_ticks = self.listen_left_ticks.filter(|left| *left > 0);
         self.election_timeout_ticks
             .saturating_sub(self.election_ticks)
+            .min(listen_ticks.unwrap_or(u32::MAX))
     }
 
     /// Returns whether the term or the vote is still being written while no leader is known. The election continues

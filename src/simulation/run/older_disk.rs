@@ -44,10 +44,6 @@ impl World {
         if self.nodes.len() < 3 || self.nodes[slot].membership().is_none() {
             return Ok(0);
         }
-        if self.is_only_voter(slot) {
-            self.run_for(faulty_ns)?;
-            return Ok(0);
-        }
         let copy = self.nodes[slot].disk.fork();
         self.run_for(faulty_ns)?;
         let faults = std::mem::replace(&mut self.schedule, FaultSchedule::none());
@@ -90,13 +86,6 @@ impl World {
 
     pub(super) fn are_all_healthy(&self) -> bool {
         self.nodes.iter().all(Node::is_healthy) && self.operator.is_idle()
-    }
-
-    /// Returns whether the node in `slot` is the only voter of a group. After a rollback to this state, it would elect
-    /// itself without asking anyone, even if the group had gained voters meanwhile.
-    fn is_only_voter(&self, slot: NetworkSlot) -> bool {
-        let mut replicas = self.nodes[slot].replicas().map(|view| view.replica);
-        replicas.any(|it| it.committed_configuration().is_only_voter(it.number()))
     }
 
     /// Returns whether every group has at least three voters. In a smaller group, there may be no other member that
@@ -153,6 +142,7 @@ impl World {
     /// * It has each replica in `old_replicas` again, or a replacement for it.
     /// * Its shards are able to repair replicas.
     /// * Each of its replicas has finished asking the other members, or is fenced.
+    /// * None of its replicas still listens as a sole voter.
     fn is_rollback_handled(
         &self,
         slot: NetworkSlot,
@@ -166,6 +156,7 @@ impl World {
         };
         old_replicas.iter().all(is_back)
             && node.shards().all(Shard::can_repair)
+            && node.replicas().all(|it| !it.replica.is_listening())
             && replicas.all(|it| it.is_recall_complete() || it.standing() == Standing::Fenced)
     }
 

@@ -126,6 +126,7 @@ fn writes_go_on_when_what_filled_the_memory_is_deleted() {
     let mut cluster = cluster(1);
     // The node is full before its first checkpoint, and has room for its program, its buffers and the last puts.
     cap(&mut cluster, 245);
+    cluster.succeeds(&["health", "--wait"]);
     let door = Door::start_with(&cluster, &cluster.endpoints(), &["--timeout", "3s"]);
     let value = base64([7; 900_000]);
     let request = |key: u32| json!({"key": base64(key.to_be_bytes()), "value": value}).to_string();

@@ -132,6 +132,7 @@ fn a_lease_that_has_filled_the_memory_can_expire() {
     crate::harness::take_turn_alone();
     let mut cluster = cluster(1);
     crate::memory::cap(&mut cluster, 400);
+    cluster.succeeds(&["health", "--wait"]);
     let door = Door::start_with(
         &cluster,
         &cluster.endpoints(),

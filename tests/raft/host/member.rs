@@ -126,7 +126,10 @@ impl Member {
         self.reads.clear();
         let recovered = self.recovered();
         let seed = seed ^ (u64::from(self.number.number()) << 32) ^ self.life;
-        let replica = Replica::new(self.number, options, recovered, seed);
+        let mut replica = Replica::new(self.number, options, recovered, seed);
+        if self.life > 1 {
+            replica.listen_before_leading();
+        }
         self.commit_index = replica.commit_index();
         self.twin = Some(Twin::new(&replica));
         self.replica = Some(replica);

@@ -85,6 +85,7 @@ impl Swarm {
                 append_bytes_max: random.pick(&[1, 80, 200, 4096]).unwrap_or(4096),
                 tail_entries_max: random.pick(&[1, 3, 16, 1024]).unwrap_or(1024),
                 memory_write_ticks: Ticks::new(REMEMBER_TICKS),
+                listen_ticks: Ticks::new(25),
             },
             safety_ticks: random.between(200, 900),
             loss,

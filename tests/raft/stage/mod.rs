@@ -7,6 +7,7 @@
 //! | command | does |
 //! | --- | --- |
 //! | `cluster nodes=3 [learners=1] [window=..] [window_bytes=..] [append_bytes=..] [seed=..] [heals]` | starts it |
+//! | `cluster .. listen=20` | the same, and an only voter listens for so many ticks after a restart |
 //! | `elect n1` | n1 campaigns as soon as others may vote, and everything is delivered; short trace |
 //! | `campaign n1` | the same without delivering: pre-votes stand in the queue |
 //! | `tick n1 [30]`, `tick all [30]` | the clock of one, or of all, one after another |

@@ -70,6 +70,7 @@ impl Stage {
             append_bytes_max: arguments.number("append_bytes")?.unwrap_or(1024),
             tail_entries_max: arguments.number("tail")?.unwrap_or(1024),
             memory_write_ticks: Ticks::new(REMEMBER_TICKS),
+            listen_ticks: Ticks::new(arguments.number("listen")?.unwrap_or(0)),
         };
         let seed = arguments.number("seed")?.unwrap_or(1);
         let mut cluster = Cluster::new(options, seed, created);

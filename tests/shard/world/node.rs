@@ -44,6 +44,9 @@ pub(crate) struct Node {
     pub(crate) holds_tasks: bool,
     /// Whether it has only one turn in a step.
     pub(crate) is_slow: bool,
+    /// Whether its sole voters listen for other members after a restart. By default they do not, as under `margay dev`,
+    /// because most tests that restart a single node are about its first moments.
+    pub(crate) listens: bool,
     /// Whether it is paused, and has no turns.
     pub(crate) is_paused: bool,
     /// Whether the binary of its next start has the machine `counter`.
@@ -130,6 +133,7 @@ impl Node {
             holds_writes: false,
             holds_tasks: false,
             is_slow: false,
+            listens: false,
             is_paused: false,
             has_counter: true,
             has_next_shelf: false,
@@ -199,6 +203,10 @@ impl Node {
         if !self.is_damaged {
             assert_eq!(damaged, self.unreadable, "nothing else was damaged");
         }
+        let mut raft = margay_raft::Options::default();
+        if !self.listens {
+            raft.listen_ticks = margay_types::Ticks::new(0);
+        }
         let facts = NodeFacts {
             incarnation: self.incarnation,
             boot_id,
@@ -213,7 +221,7 @@ impl Node {
                 sync: "virtual".to_owned(),
                 device: "virtual".to_owned(),
             },
-            raft: margay_raft::Options::default(),
+            raft,
             election_timeout_min: margay_types::Ticks::new(0),
             settings: Vec::new(),
             services: margay_wire::admin::Services::default(),

@@ -31,6 +31,9 @@ const LINES_SHOWN: usize = 8;
 /// The options that every node of `dev` gets, because the nodes share one host.
 const SHARED_HOST_OPTIONS: [&str; 4] = ["--cores", "anywhere:1", "--profile", "laptop"];
 
+/// Lets a restarted cluster of one node serve at once. Nobody puts back old copies of a disk under `dev`.
+const SKIP_LISTENING: &str = "--skip-listening";
+
 /// A node and its process.
 #[derive(Debug)]
 pub(super) struct DevNode {
@@ -230,7 +233,7 @@ fn spawn(spec: &DevNodeSpec, globals: &Globals) -> Result<Child, Failure> {
     let log = open_log(&spec.log).map_err(|error| io_failure(&spec.log, &error))?;
     let start = || -> io::Result<Child> {
         let mut command = parent::child_command(&[])?;
-        command.args(run_arguments(spec));
+        command.args(run_arguments(spec)).arg(SKIP_LISTENING);
         if let Some(config) = &globals.config {
             command.arg("--config").arg(config);
         }

@@ -56,6 +56,10 @@ const UNOPTIMISED: &str = "this build is not optimised: do not deploy or measure
 pub(crate) struct Run {
     #[command(flatten)]
     settings: SettingOptions,
+
+    /// For `margay dev`: serve at once after a restart, even as the only voter of a group
+    #[arg(long, hide = true)]
+    skip_listening: bool,
 }
 
 /// A function that runs the shards of a node until the node stops. If a shard has stopped the node, the function
@@ -105,6 +109,7 @@ impl Run {
         let mut config = Config::new(&layers)?;
         exposure::require_protected(&config)?;
         let services = Services::plan(&config)?;
+        config.skips_listening = self.skip_listening;
         config.memory_limit_bytes = services.node_memory_bytes();
         services.format_if_new()?;
         services.check_certificates_at_start()?;

@@ -23,14 +23,14 @@ pub(super) const REPLICA_FORGOT: Explanation = Explanation {
 pub(super) const GROUP_SPLIT: Explanation = Explanation {
     meaning: "Two members of a group have different entries at the same index, and both were committed. That happens \
               when more than half of the members forget what they had acknowledged before anybody notices: older \
-              copies of their data directories were put back while the member that remembers was down. Restoring a \
-              single directory can cause this too, if the copy dates from when that node was the only voter. If it is \
-              unknown whether the last entries were committed, the message says that they 'may have been answered': \
-              clients may have been told that these commands succeeded.",
+              copies of their data directories were put back while the member that remembers was down. A single \
+              copy from when its node was the only voter causes this too, if it has led while no member could reach \
+              it. If it is unknown whether the last entries were committed, the message says that they 'may have been \
+              answered': clients may have been told that these commands succeeded.",
     danger: "Commands were answered on both sides. Whichever history goes on, commands of the other one are lost.",
     done: "Margay stopped the group on both members. It stopped only this replica if its entries are not known to be \
-           committed, or if it is not a voter. Nothing was deleted: each keeps its whole log, and accepts no snapshot \
-           from the others.",
+           committed, if it is not a voter, or if it has led alone from an old copy. Nothing was deleted: each keeps \
+           its whole log, and accepts no snapshot from the others.",
     remedy: "Keep the data directories of all members. `margay recover plan` shows how far each \
              history goes; `margay inspect log --group` reads them. Then choose: `margay recover apply` \
              continues one of them. If the group still has a leader, and you can do without the entries of this \

@@ -1,5 +1,5 @@
-//! The texts of `margay explain` for M226, M414 and M415: nodes that run on a copy of a data directory. *Twins* are two
-//! processes that claim to be the same node, because one runs on a copy of the other's directory.
+//! The texts of `margay explain` for M226, M230, M414 and M415: nodes that may run on a copy of a data directory.
+//! *Twins* are two processes that claim to be the same node, because one runs on a copy of the other's directory.
 
 use super::Explanation;
 
@@ -16,6 +16,19 @@ pub(super) const OLDER_DISK_IN_USE: Explanation = Explanation {
     avoid: "Do not restore the disk of a node from a snapshot. Give the host a blank directory, and run `margay \
             node replace`.",
     concerns: &["margay group acknowledge", "margay node replace", "M204"],
+};
+
+pub(super) const SOLE_VOTER_LISTENS: Explanation = Explanation {
+    meaning: "The node has restarted, and its disk says that it is the only voter of some groups. That is normal for a \
+              cluster of one node, and for a keyspace with one replica. But the disk could be an old copy, from before \
+              these groups gained other voters.",
+    danger: "None. These groups serve nobody for three seconds, or longer if the election timeout was raised. Their \
+             sessions do not expire meanwhile.",
+    done: "The node waits for other members to make contact. If one does, the node catches up with it, or exits if it \
+           has left the cluster. Otherwise it leads these groups.",
+    remedy: "Wait, for example with `margay health --wait`.",
+    avoid: "Do not put back copies of data directories: one that no member reaches in time serves its old data.",
+    concerns: &["margay health", "M204", "M130"],
 };
 
 pub(super) const TWIN_REFUSED: Explanation = Explanation {

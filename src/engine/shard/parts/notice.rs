@@ -57,10 +57,12 @@ impl Notice {
         use Code::{
             ClusterFormed, LeaderAgain, LeaderChanged, LinesLeftOut, MembersChanged, NodeChanged,
         };
-        use Code::{OperatorCommand, VersionsRaised};
+        use Code::{OperatorCommand, SoleVoterListens, VersionsRaised};
         let group_events = [LeaderChanged, LeaderAgain, MembersChanged, VersionsRaised];
         let others = [ClusterFormed, NodeChanged, OperatorCommand, LinesLeftOut];
-        group_events.contains(&self.code) || others.contains(&self.code)
+        group_events.contains(&self.code)
+            || others.contains(&self.code)
+            || self.code == SoleVoterListens
     }
 
     /// Reports that a replica's state does not fit into memory.
@@ -246,6 +248,7 @@ impl Notice {
             return Some(Self { code, group, text });
         }
         let has_acknowledged = evidence.is_some_and(|it| it.promises.matched.index > Index::ZERO);
+        let is_outdated = evidence.is_some_and(|it| replica.is_outdated_by(it.by));
         let text = match evidence.map(|it| it.promises.committed.index) {
             Some(_) if code == Code::GroupSplit && has_acknowledged => format!(
                 "{by} forgot what it had acknowledged, and the group went on without entries {} to {last}, which may \
@@ -259,6 +262,10 @@ impl Notice {
             None if code == Code::GroupSplit => format!(
                 "others have other committed entries, or the group continues without this replica; it keeps its log up \
                  to {last}"
+            ),
+            Some(_) if code == Code::GroupSplit && is_outdated => format!(
+                "this replica has led alone from an old copy of its disk, and the group goes on with {by}; it keeps \
+                 its log up to {last}, and takes no part until `margay group replace` gives that log up"
             ),
             Some(entry) if code == Code::GroupSplit => format!(
                 "entry {entry} is committed here and on {by}, and is not the same; this replica keeps its log up to \

@@ -56,6 +56,16 @@ fn heartbeat_for(timeout: Ticks) -> Ticks {
     Ticks::new((timeout.number() / 5).clamp(1, HEARTBEAT_TICKS_MAX))
 }
 
+/// Returns how long a sole voter listens for other members after a restart. An election timeout above the default means
+/// a slower network, on which members take longer to connect. A period of zero stays zero.
+fn listen_ticks_for(defaults: Options, timeout: Ticks) -> Ticks {
+    let default_timeout = defaults.election_ticks_min.number();
+    match defaults.listen_ticks.number() {
+        0 => Ticks::new(0),
+        ticks => Ticks::new(ticks + timeout.number().saturating_sub(default_timeout)),
+    }
+}
+
 fn with_timeout(options: Options, timeout: Ticks, heartbeat_ticks: Ticks) -> Options {
     Options {
         election_ticks_min: timeout,
@@ -97,6 +107,7 @@ impl Timing {
             },
             options: Arc::new(Options {
                 sticky_ticks_max: timeout.min(restart_timeout),
+                listen_ticks: listen_ticks_for(facts.raft, timeout),
                 ..with_timeout(facts.raft, timeout, heartbeat_for(timeout))
             }),
             default_timeout,

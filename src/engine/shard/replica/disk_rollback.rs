@@ -7,7 +7,11 @@
 //! **Detection.** A rollback is detected when a peer proves that one replica has forgotten something. All replicas on
 //! the node share the disk, so the others are then fenced too, on every *shard* (the event loop of one core). This
 //! protects groups whose own peers are down or remember nothing. The proof may arrive on any shard, so at startup,
-//! replicas do not vote until all shards have started or a timeout has passed. The only voter of a group does not wait.
+//! replicas do not vote until all shards have started or a timeout has passed.
+//!
+//! **Sole voters.** A replica that restarts as its group's only voter *listens* for a while before it leads, because
+//! the group may have gained voters since the disk was copied. Whether other voters can readmit it is unknown until
+//! then, so it is fenced only afterwards.
 //!
 //! **Lost replicas.** The rollback may also have erased a replica entirely. A group's initial replicas are created by
 //! an entry in the log of group 0, the cluster's metadata group. When the node applies that entry again, it creates an
@@ -27,7 +31,7 @@ use margay_types::{GroupId, Index};
 use std::collections::BTreeSet;
 
 /// For how many ticks after its own start a shard waits for its *siblings*, the other shards of the node, to start.
-/// While it waits, a replica does not vote unless it is the only voter of its group.
+/// While it waits, the replicas that it has found on disk neither vote nor lead.
 const SIBLINGS_WAIT_TICKS: u64 = 6_000;
 
 /// The value of `doubted_up_to` that doubts every creation. It applies until the local replica of group 0 is
@@ -43,6 +47,8 @@ pub(crate) struct DiskRollback {
     /// The groups whose replicas could not be fenced since this process started. A group stays here until an operator
     /// acknowledges the possible loss.
     unfenced: BTreeSet<GroupId>,
+    /// The groups whose replicas were listening as sole voters at the last check.
+    listening: BTreeSet<GroupId>,
 }
 
 /// Whether a rollback is known, and whether this shard's replicas have been fenced for it.
@@ -95,10 +101,28 @@ impl DiskRollback {
         self.unfenced.remove(&group)
     }
 
-    /// Returns a warning for each replica that could not be fenced, unless an operator has acknowledged it.
+    /// Returns a warning for each replica that could not be fenced, unless an operator has acknowledged it. Also
+    /// returns a notice if sole voters are listening.
     pub(crate) fn notices(&self, groups: &Groups) -> Vec<Notice> {
         let unfenced = self.unfenced.iter().filter(|id| groups.contains_key(id));
-        unfenced.map(|id| unfenced_notice(*id)).collect()
+        let unfenced = unfenced.map(|id| unfenced_notice(*id));
+        unfenced.chain(self.listening_notice()).collect()
+    }
+
+    /// Returns the groups whose replicas listen for other members before they lead as sole voters.
+    pub(crate) const fn listening(&self) -> &BTreeSet<GroupId> {
+        &self.listening
+    }
+
+    fn listening_notice(&self) -> Option<Notice> {
+        let count = self.listening.len();
+        (count > 0).then(|| Notice {
+            code: Code::SoleVoterListens,
+            group: None,
+            text: format!(
+                "groups that have no other voter, and will serve in a few seconds: {count}"
+            ),
+        })
     }
 }
 
@@ -116,6 +140,15 @@ pub(crate) fn fence_all<S: Environment>(groups: &mut Groups, context: &mut Shard
     }
     for group in groups.values_mut().filter(|it| !it.is_set_aside()) {
         fence(group, context);
+    }
+}
+
+/// Called for a replica that was read from disk, before its first input. If it is its group's only voter, it listens
+/// for other members before it leads.
+pub(crate) fn on_recovered<S: Environment>(group: &mut Group, context: &mut ShardContext<S>) {
+    group.replica.listen_before_leading();
+    if group.replica.is_listening() {
+        context.rollback.listening.insert(group.id());
     }
 }
 
@@ -140,16 +173,20 @@ pub(crate) fn on_created<S: Environment>(
 }
 
 /// Called when the shard starts. Doubts all creations if the local replica of group 0 is still fenced from an earlier
-/// run of the process. In that case, erased replicas may yet be created again.
+/// run of the process. In that case, erased replicas may yet be created again. Also logs that sole voters listen.
 pub(crate) fn on_shard_start<S: Environment>(groups: &Groups, context: &mut ShardContext<S>) {
+    if let Some(notice) = context.rollback.listening_notice() {
+        context.record(notice.code, &notice.text);
+    }
     let system = groups.get(&GroupId::SYSTEM);
     if system.is_some_and(|it| it.replica.standing() == Standing::Fenced) {
         doubt_creations(context, ALL_CREATIONS);
     }
 }
 
-/// Called periodically, for two purposes:
+/// Called periodically, for three purposes:
 /// * Keeps the replicas from voting while other shards are still starting.
+/// * Fences the sole voters that have stopped listening, if a rollback was detected in the meantime.
 /// * Once the local replica of group 0 is readmitted and knows a leader, limits the doubt to group 0's current entries.
 pub(crate) fn maintain<S: Environment>(
     groups: &mut Groups,
@@ -161,6 +198,11 @@ pub(crate) fn maintain<S: Environment>(
             group.step(context, |replica, _| replica.extend_silent_start());
         }
     }
+    end_listening(groups, context);
+    // A split replica is no longer in use, and has a warning of its own.
+    let standing_of = |id: &GroupId| groups.get(id).map(|it| it.replica.standing());
+    let unfenced = &mut context.rollback.unfenced;
+    unfenced.retain(|id| standing_of(id) != Some(Standing::Split));
     if context.rollback.doubted_up_to == ALL_CREATIONS
         && let Some(system) = groups.get(&GroupId::SYSTEM)
         && system.replica.standing() == Standing::Intact
@@ -173,14 +215,34 @@ pub(crate) fn maintain<S: Environment>(
     }
 }
 
+/// Forgets the sole voters that no longer listen, and fences them if the other replicas were fenced meanwhile.
+fn end_listening<S: Environment>(groups: &mut Groups, context: &mut ShardContext<S>) {
+    let has_ended = |id: &GroupId| {
+        let group = groups.get(id);
+        group.is_none_or(|it| !it.replica.is_listening() || it.is_set_aside())
+    };
+    let listening = &mut context.rollback.listening;
+    for id in listening.extract_if(.., has_ended).collect::<Vec<_>>() {
+        if context.rollback.evidence == RollbackEvidence::Handled
+            && let Some(group) = groups.get_mut(&id).filter(|it| !it.is_set_aside())
+        {
+            fence(group, context);
+        }
+    }
+}
+
 /// Sets the index up to which creations are doubted, on all shards of this node.
 fn doubt_creations<S: Environment>(context: &mut ShardContext<S>, up_to: Index) {
     context.rollback.doubt_up_to(up_to);
     context.notify_siblings(|| SiblingPayload::ReplicasMaybeErased(up_to));
 }
 
-/// Fences the replica. If that is not possible, warns the operator that the group may have lost entries.
+/// Fences the replica. If that is not possible, warns the operator that the group may have lost entries. A
+/// listening sole voter is left to `end_listening`.
 fn fence<S: Environment>(group: &mut Group, context: &mut ShardContext<S>) {
+    if context.rollback.listening.contains(&group.id()) {
+        return;
+    }
     if !group.step(context, Replica::on_disk_rollback) {
         // Also record the possible loss durably, if the group's version supports that. It is then still reported after
         // a restart.

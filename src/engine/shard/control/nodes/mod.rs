@@ -73,6 +73,9 @@ pub struct NodeTableCopy<D: Disk> {
     own_moves: u32,
     /// The warning about another fork of group 0, if this process has received a table from one.
     fork_warning: Option<Notice>,
+    /// Whether the previous table said that this node was leaving. If not, a table that says that it has left shows
+    /// that this directory is an old copy.
+    was_leaving: bool,
 }
 
 impl<D: Disk> NodeTableCopy<D> {
@@ -96,6 +99,7 @@ impl<D: Disk> NodeTableCopy<D> {
             is_dirty: chosen.is_some_and(|chosen| !chosen.copies_agree),
             replacements: Vec::new(),
             fork_warning: None,
+            was_leaving: false,
         })
     }
 
@@ -157,8 +161,14 @@ impl<D: Disk> NodeTableCopy<D> {
             return;
         }
         let own = self.stored.table.revision.clone();
+        // Within one history, a node keeps its row. So a table without this node comes from an old copy of a sole
+        // voter that has changed its own table since. Adopting it would cut this node off from its peers.
+        let incarnation = system.context.facts.incarnation;
+        let is_from_old_copy = table.revision.history == own.history
+            && self.stored.table.row_of(incarnation).is_some()
+            && table.row_of(incarnation).is_none();
         match table.revision.partial_cmp(&own) {
-            Some(order) if order.is_gt() => {
+            Some(order) if order.is_gt() && !is_from_old_copy => {
                 self.adopt_table(system, manifest, repairs, promised, table)
             }
             Some(_) => {}
@@ -190,6 +200,7 @@ impl<D: Disk> NodeTableCopy<D> {
         for text in describe_node_changes(before, &table.rows) {
             system.context.record(Code::NodeChanged, &text);
         }
+        self.was_leaving = system.context.is_leaving();
         let stored = &mut self.stored;
         stored.adopt(table);
         stored.end_if_forgotten(system.context.facts.incarnation, promised);
@@ -276,7 +287,7 @@ impl<D: Disk> NodeTableCopy<D> {
             Err(error) => return context.fail(error.into()),
         }
         match self.gone_reason(context) {
-            Some(NodeEnd::Left) => context.fail(ShardError::Left),
+            Some(NodeEnd::Left) if self.was_leaving => context.fail(ShardError::Left),
             Some(end) => context.fail(ShardError::Gone(end)),
             None => {}
         }

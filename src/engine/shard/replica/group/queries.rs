@@ -71,9 +71,9 @@ impl Group {
             context.refuse(to, self.head(), &refusal);
             return;
         }
-        if self.replica.standing() != Standing::Intact {
-            // A replica that is not `Intact` may have lost data, or diverged from its group. It might answer from an
-            // older state than it did before.
+        if self.replica.standing() != Standing::Intact || self.replica.is_listening() {
+            // A replica that is not `Intact` may have lost data, or diverged from its group. A listening sole voter may
+            // run on an old copy of its disk. Either might answer from an older state than it did before.
             let refusal = self.routing().not_leader();
             context.refuse(to, self.head(), &refusal);
             return;

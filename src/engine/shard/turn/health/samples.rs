@@ -33,6 +33,9 @@ pub struct ShardSample {
     /// The number of replicas that were found on disk at startup and are still starting. Such a replica is loading its
     /// state machine or replaying its log.
     pub starting_replicas: usize,
+    /// The number of replicas that restarted as the only voters of their groups, and listen for other members before
+    /// they serve.
+    pub listening_replicas: usize,
     /// The other nodes, each with its address and whether it is responsive. Only shard 0 fills this in.
     pub peers: BTreeMap<NodeId, (String, bool)>,
     /// The shard's event counters.
@@ -227,6 +230,7 @@ impl<S: Environment> Shard<S> {
             is_disk_hung: self.health.disk_watch.reason(&self.context).is_some(),
             is_rewriting: self.repairs.is_rewriting(context),
             starting_replicas: self.builds.starting_count(&self.groups),
+            listening_replicas: context.rollback.listening().len(),
             peers: peers.collect(),
             counts: context.meters.counts().clone(),
             load: context.meters.load().latest(context.facts.shard),

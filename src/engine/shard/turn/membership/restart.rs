@@ -83,6 +83,7 @@ impl<S: Environment> Shard<S> {
             .on_restored(checkpoint, found.checkpoint_bytes);
         group.on_live_set_loaded(&mut self.context, live);
         group.on_new_machine(&mut self.context);
+        disk_rollback::on_recovered(&mut group, &mut self.context);
         self.add_group(group);
         self.builds.on_recovered(id);
         if found.is_built_later {

@@ -22,6 +22,7 @@
 //!   has left the cluster.
 
 use crate::codes::Code;
+use crate::limits::HOUSEKEEPING_TICKS;
 use crate::shard::parts::{Environment, Notice, PeerId};
 use crate::shard::repair::Repairs;
 use crate::shard::repair::forced_recovery::{self, OtherHistories};
@@ -130,13 +131,20 @@ impl Tombstones {
         repairs: &Repairs,
     ) {
         let tick = context.alarms.tick();
-        if !tick.is_multiple_of(REMOVAL_QUERY_INTERVAL_TICKS) || context.rules() < Rules::MEMBERS {
+        let is_regular = tick.is_multiple_of(REMOVAL_QUERY_INTERVAL_TICKS);
+        // A sole voter that has just restarted must learn of its removal before it stops listening and leads.
+        let interval_ticks = match context.rollback.listening().is_empty() {
+            true => REMOVAL_QUERY_INTERVAL_TICKS,
+            false => HOUSEKEEPING_TICKS,
+        };
+        if !tick.is_multiple_of(interval_ticks) || context.rules() < Rules::MEMBERS {
             return;
         }
         self.report_removed(context);
         let query_count = &mut self.leader_query_count;
-        let do_leaders_ask = *query_count
-            < LEADER_QUERY_ROUNDS * groups.keys().count().div_ceil(REMOVAL_QUERY_GROUPS_MAX);
+        let query_count_max =
+            LEADER_QUERY_ROUNDS * groups.keys().count().div_ceil(REMOVAL_QUERY_GROUPS_MAX);
+        let do_leaders_ask = is_regular && *query_count < query_count_max;
         *query_count += usize::from(do_leaders_ask);
         let doubtful = groups.iter().filter(|(_, it)| {
             it.replica.leader().is_none() || do_leaders_ask && it.replica.is_leader()
@@ -148,7 +156,7 @@ impl Tombstones {
             return;
         }
         // Rotate the list, so that every group is queried even if the first groups never get an answer.
-        let round = usize::try_from(tick / REMOVAL_QUERY_INTERVAL_TICKS).unwrap_or(0);
+        let round = usize::try_from(tick / interval_ticks).unwrap_or(0);
         let first = round.wrapping_mul(REMOVAL_QUERY_GROUPS_MAX) % queried.len();
         queried.rotate_left(first);
         queried.truncate(REMOVAL_QUERY_GROUPS_MAX);

@@ -152,7 +152,7 @@ fn a_founder_that_has_moved_leaves_no_address_at_which_its_file_founds_again() {
 }
 
 #[test]
-fn health_warns_of_a_departed_founder_that_runs_from_an_old_copy_of_its_disk() {
+fn an_old_copy_of_a_founder_that_has_left_exits_unless_no_member_reaches_it() {
     let mut cluster = Cluster::founders(1);
     cluster.nodes[0].start();
     cluster.succeeds(&["health", "--wait"]);
@@ -166,6 +166,16 @@ fn health_warns_of_a_departed_founder_that_runs_from_an_old_copy_of_its_disk() {
     cluster.succeeds(&["node", "leave", "1"]);
     cluster.nodes[0].wait();
     put_copy_back(&cluster.nodes[0]);
+    cluster.nodes[0].spawn();
+    assert_eq!(cluster.nodes[0].wait().code(), Some(20));
+    let log = cluster.nodes[0].log();
+    let (_, of_copy) = log.rsplit_once("M230").expect("it has listened");
+    assert!(of_copy.contains("M130"), "{log}");
+    assert!(!of_copy.contains("M244"), "it has led: {log}");
+
+    // No member polls this address, but `health` names the copy.
+    put_copy_back(&cluster.nodes[0]);
+    cluster.nodes[0].change_port();
     cluster.nodes[0].start();
     for _ in 0..2 {
         let said = printed(&cluster.operator(&["health", "--wait"]));

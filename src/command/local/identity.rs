@@ -16,7 +16,7 @@ use margay_engine::storage::manifest::{
 };
 use margay_engine::storage::node_manifest::NodeManifest;
 use margay_types::{ClusterId, Incarnation, NodeId};
-use margay_wire::admin::{KeptNodes, NodeEnd, NodeRow};
+use margay_wire::admin::{KeptNodes, NodeEnd, NodeRow, NodeTable};
 use margay_wire::genesis::{Genesis, NODES_MAX};
 use std::collections::BTreeSet;
 use std::fs;
@@ -53,6 +53,11 @@ fn stored_nodes(directory: &Path) -> Result<Option<KeptNodes>, Failure> {
         NODES_FILE_NAMES.map(|name| read_copy(&directory.join(name), ManifestKind::Nodes));
     let chosen = choose_current(first?, second?).ok();
     Ok(chosen.and_then(|chosen| KeptNodes::decode(&chosen.copy.body)))
+}
+
+/// Returns the node table as the cluster has committed it. Returns `None` if none is stored, or after an I/O error.
+pub(crate) fn node_table(directory: &Path) -> Option<NodeTable> {
+    Some(stored_nodes(directory).ok()??.table)
 }
 
 /// Returns the rows of the node table, each with the node's newest address. There are no rows if the cluster's nodes
@@ -110,6 +115,7 @@ pub(crate) struct Membership {
     pub(crate) cluster: ClusterId,
     pub(crate) cluster_name: String,
     pub(crate) node: NodeId,
+    pub(crate) incarnation: Incarnation,
     /// The address by which the cluster knows the node.
     pub(crate) address: String,
     /// Whether this directory took part in the founding, rather than joining or replacing a member later.
@@ -128,6 +134,7 @@ pub(crate) fn membership(directory: &Path) -> Result<Option<Membership>, Failure
         cluster: node.cluster,
         cluster_name: node.cluster_name,
         node: node.node,
+        incarnation: node.incarnation,
         address,
     }))
 }

@@ -26,7 +26,7 @@ use margay_wire::admin::{Formation, MapNode, MapRequest, ServiceState};
 use std::time::Duration;
 
 /// How far in the future `cluster.found_until` may be. Without a limit, the permission to found could be permanent.
-pub(in crate::verbs) const FOUND_UNTIL_AHEAD_MAX: u64 = 24 * 60 * 60;
+const FOUND_UNTIL_AHEAD_MAX: u64 = 24 * 60 * 60;
 pub(in crate::verbs) const FAR_AHEAD_REASON: &str =
     "`cluster.found_until` is more than a day ahead";
 /// The timeout of a step that asks all nodes in parallel. Such a step takes several round trips, especially with TLS.

@@ -147,6 +147,13 @@ pub const SPARE_SEGMENTS: usize = 2;
 /// reserve and the rest of the current segment. Otherwise the node waits for free space.
 /// Test: `the_reserve_is_for_upkeep_even_while_it_is_written_to`.
 pub const RESERVE_SEGMENTS: usize = 1;
+/// The number of segments for each log that a disk must be able to hold. A node's first start refuses a smaller disk.
+///
+/// A log accepts commands only while it has three spares, or four if a state machine keeps entries. It also needs the
+/// segment in use, and one to continue in while a checkpoint frees the previous one. With fewer segments, a log can
+/// stay full although all data was deleted.
+/// Test: `the_smallest_disk_that_a_first_start_accepts_recovers_by_deleting`.
+pub const DISK_SEGMENTS_MIN: usize = 6;
 /// The head records of all groups may take at most `1 / HEAD_DIVISOR` of a segment. This limits the number of groups in
 /// a log: at the limit, no more groups are created.
 /// Test: `groups_that_the_log_cannot_take_are_refused`.

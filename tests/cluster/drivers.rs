@@ -128,7 +128,7 @@ fn a_directory_changes_its_driver_and_its_files_after_each_kill() {
 fn a_disk_that_is_too_small_fails_each_check_and_auto_takes_what_fits() {
     let cluster = Cluster::blank(0);
     let mut node = plain(&cluster);
-    let mount = r#"mount -t tmpfs -o size=20m none "$0" && "$1" format --data "$0""#;
+    let mount = r#"mount -t tmpfs -o size=40m none "$0" && "$1" format --data "$0""#;
     let small = "log.segment_bytes=4MiB";
     for verb in ["check config", "check host", "check disk", "run"] {
         let mut words: Vec<&str> = verb.split(' ').collect();
@@ -146,11 +146,11 @@ fn a_disk_that_is_too_small_fails_each_check_and_auto_takes_what_fits() {
             return;
         };
         if verb == "run" {
-            demand(&output, 22, &["M195", "--cores", "32 MiB are needed"]);
+            demand(&output, 22, &["M195", "--cores", "48 MiB are needed"]);
         } else {
             assert_eq!(output.status.code(), Some(10), "{output:?}");
             assert!(
-                String::from_utf8_lossy(&output.stdout).contains("32 MiB are needed"),
+                String::from_utf8_lossy(&output.stdout).contains("48 MiB are needed"),
                 "{output:?}"
             );
         }

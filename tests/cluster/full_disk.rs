@@ -5,6 +5,7 @@ use crate::harness::{
     Cluster, Load, Node, Queue, Shape, Verb, after, bytes_below, eventually, is_root, name_spaces,
     node_on, pass, replica, skip, take_turn_alone, text,
 };
+use margay_engine::limits::DISK_SEGMENTS_MIN;
 use margay_types::GroupId;
 use margay_wire::admin::SpaceMark;
 use rustix::process::Signal;
@@ -205,7 +206,7 @@ fn a_command_keeps_its_lock_while_the_disk_is_full() {
 }
 
 /// Starts a new node with segments of 4 MiB on a disk in memory, and gives it the keyspace `kv`.
-fn new_node_on_disk(mebibytes: u32) -> Option<Cluster> {
+fn new_node_on_disk(mebibytes: usize) -> Option<Cluster> {
     let mut cluster = Cluster::blank(0);
     let mut node = node_on(&cluster.directory().join("n1"));
     fs::create_dir(node.data()).expect("the directory is ours");
@@ -241,6 +242,17 @@ fn demand_recovery_by_deleting(cluster: &Cluster, divisor: usize) {
 fn a_new_node_recovers_from_a_full_disk_by_deleting_half_of_its_data() {
     if let Some(cluster) = new_node_on_disk(96) {
         demand_recovery_by_deleting(&cluster, 2);
+    }
+}
+
+/// A queue keeps its entries, so the log needs one more spare segment.
+#[test]
+fn the_smallest_disk_that_a_first_start_accepts_recovers_by_deleting() {
+    // The disk has one more MiB for the small files.
+    if let Some(cluster) = new_node_on_disk(4 * DISK_SEGMENTS_MIN + 1) {
+        Queue::create_keyspace(&cluster);
+        cluster.succeeds(&["queue", "push", "jobs", "first"]);
+        demand_recovery_by_deleting(&cluster, 1);
     }
 }
 

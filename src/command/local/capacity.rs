@@ -37,7 +37,7 @@ impl ShardPlan {
         if fixed_count.is_some() {
             return Ok(plan);
         }
-        let log_bytes = config.log.options().empty_log_bytes();
+        let log = config.log.options();
         let available = |count| available_bytes(&config.data, count).unwrap_or(u64::MAX);
         if config.cores == Cores::Auto {
             let (limits, reserved) = (raise_limits(), config.http_descriptors());
@@ -46,10 +46,10 @@ impl ShardPlan {
             });
             // The empty logs may take half of the free space, which leaves the other half for data.
             plan.limit_shards("the free disk space", |count| {
-                count as u64 * log_bytes <= available(count) / 2
+                count as u64 * log.empty_log_bytes() <= available(count) / 2
             });
         }
-        let needed_bytes = plan.shards.len() as u64 * log_bytes;
+        let needed_bytes = plan.shards.len() as u64 * log.disk_bytes_min();
         let free_bytes = available(plan.shards.len());
         plan.disk_error = (needed_bytes > free_bytes).then(|| PlacementError {
             code: Code::DiskTooSmall,

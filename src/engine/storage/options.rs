@@ -147,6 +147,12 @@ impl LogOptions {
         self.segments_min() as u64 * self.segment_bytes
     }
 
+    /// Returns the least disk space with which a full log can recover once its data is deleted.
+    #[must_use]
+    pub fn disk_bytes_min(&self) -> u64 {
+        self.segments_min().max(limits::DISK_SEGMENTS_MIN) as u64 * self.segment_bytes
+    }
+
     /// Checks that the options are consistent.
     ///
     /// # Panics

@@ -134,8 +134,8 @@ pub(super) const LARGE_PAGES: Explanation = Explanation {
 };
 
 pub(super) const DISK_TOO_SMALL: Explanation = Explanation {
-    meaning: "The first start makes a log for each shard. An empty log takes two segments and its spares, 256 MiB by \
-              default, and the disk has less room than all of them need.",
+    meaning: "The first start makes a log for each shard. A log needs room for at least six segments, 384 MiB by \
+              default, or it could stay full after all data was deleted. The disk has less room than all logs need.",
     danger: "The node does not start. It has no data yet.",
     done: "The node stopped before it made a log.",
     remedy: "Name fewer --cores, lower `log.segment_bytes`, or use a larger disk.",

@@ -13,6 +13,7 @@ use std::fs::{self, File};
 use std::io::Write as _;
 use std::path::PathBuf;
 use std::process::Command;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 /// Commands that fill segments quickly, though not before a mark is seen.
@@ -206,7 +207,7 @@ fn a_command_keeps_its_lock_while_the_disk_is_full() {
 }
 
 /// Starts a new node with segments of 4 MiB on a disk in memory, and gives it the keyspace `kv`.
-fn new_node_on_disk(mebibytes: usize) -> Option<Cluster> {
+fn new_node_on_disk(mebibytes: usize, machine: &str) -> Option<Cluster> {
     let mut cluster = Cluster::blank(0);
     let mut node = node_on(&cluster.directory().join("n1"));
     fs::create_dir(node.data()).expect("the directory is ours");
@@ -218,7 +219,7 @@ fn new_node_on_disk(mebibytes: usize) -> Option<Cluster> {
     let address = node.address();
     cluster.nodes.push(node);
     cluster.succeeds(&["bootstrap", "--name", "new", "--nodes", &address]);
-    cluster.succeeds(&["keyspace", "create", "kv", "--machine", "map"]);
+    cluster.succeeds(&["keyspace", "create", "kv", "--machine", machine]);
     Some(cluster)
 }
 
@@ -230,8 +231,17 @@ fn demand_recovery_by_deleting(cluster: &Cluster, divisor: usize) {
         let put = ["kv", "put", "kv", &key.to_string(), "--file", text(&value)];
         cluster.operator_within(&put, "2s").status.success()
     };
-    let is_full = |key| !is_put(key) && space(&cluster.nodes[0]) != Ok(SpaceMark::Free);
-    let count = (0..200).position(is_full).expect("the disk is small");
+    // Several writers at once make the state as large as it can get before the log notices that it is full.
+    let next_key = AtomicUsize::new(0);
+    let fill = || {
+        while is_put(next_key.fetch_add(1, Ordering::Relaxed))
+            || space(&cluster.nodes[0]) == Ok(SpaceMark::Free)
+        {
+            assert!(next_key.load(Ordering::Relaxed) < 500, "the disk has room");
+        }
+    };
+    std::thread::scope(|scope| (0..8).for_each(|_| drop(scope.spawn(fill))));
+    let count = next_key.into_inner();
     for key in 0..count / divisor {
         cluster.operator(&["kv", "delete", "kv", &key.to_string()]);
     }
@@ -240,7 +250,7 @@ fn demand_recovery_by_deleting(cluster: &Cluster, divisor: usize) {
 
 #[test]
 fn a_new_node_recovers_from_a_full_disk_by_deleting_half_of_its_data() {
-    if let Some(cluster) = new_node_on_disk(96) {
+    if let Some(cluster) = new_node_on_disk(96, "map") {
         demand_recovery_by_deleting(&cluster, 2);
     }
 }
@@ -249,7 +259,7 @@ fn a_new_node_recovers_from_a_full_disk_by_deleting_half_of_its_data() {
 #[test]
 fn the_smallest_disk_that_a_first_start_accepts_recovers_by_deleting() {
     // The disk has one more MiB for the small files.
-    if let Some(cluster) = new_node_on_disk(4 * DISK_SEGMENTS_MIN + 1) {
+    if let Some(cluster) = new_node_on_disk(4 * DISK_SEGMENTS_MIN + 1, "kv") {
         Queue::create_keyspace(&cluster);
         cluster.succeeds(&["queue", "push", "jobs", "first"]);
         demand_recovery_by_deleting(&cluster, 1);

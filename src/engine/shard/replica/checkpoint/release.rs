@@ -103,6 +103,9 @@ pub(crate) fn flag_groups_for_checkpoint<S: Environment>(
 ) -> Vec<GroupId> {
     let mut holders = segment_holders(groups, context, space, has_tombstone);
     holders.extend(cleaning::groups_with_garbage(groups, context));
+    if !space.has_log_space() {
+        holders.extend(shrunken_groups(groups, context));
+    }
     holders.extend(headroom.groups_for_early_checkpoint(groups, &context.log));
     for id in &holders {
         if let Some(group) = groups.get_mut(id) {
@@ -110,6 +113,19 @@ pub(crate) fn flag_groups_for_checkpoint<S: Environment>(
         }
     }
     holders
+}
+
+/// Returns the groups whose large checkpoints hold mostly deleted data, and whose next checkpoints fit into the log.
+///
+/// `segment_holders` misses such a group while its deletions are all in the current segment. On a full disk that segment
+/// fills very slowly, because ordinary commands are refused. So the disk would stay full although its data is gone.
+fn shrunken_groups<S: Environment>(groups: &Groups, context: &ShardContext<S>) -> Vec<GroupId> {
+    let log = &context.log;
+    let shrunken = groups.values().filter(|it| {
+        it.has_halved_since_checkpoint(log.segment_bytes() / 2)
+            && it.can_take_checkpoint(log.bytes_left_with_reserve())
+    });
+    shrunken.map(|it| it.id()).collect()
 }
 
 /// Returns the groups that prevent log segments from being freed and should take a checkpoint, ordered by id.

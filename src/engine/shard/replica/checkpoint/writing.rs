@@ -106,6 +106,16 @@ impl Group {
         })
     }
 
+    /// Returns whether the newest checkpoint is larger than `bytes_min`, and the state has lost half of its size since.
+    pub(super) fn has_halved_since_checkpoint(&self, bytes_min: u64) -> bool {
+        let written_bytes = self.checkpoints.newest_bytes;
+        let bytes_before = self.checkpoints.newest_state_bytes.unwrap_or(written_bytes);
+        written_bytes > bytes_min
+            && self
+                .reported_state_bytes()
+                .is_some_and(|it| it < bytes_before / 2)
+    }
+
     /// Returns the state size that the machine reports, minus the size of its kept entries. Returns `None` if the
     /// machine reports no size.
     fn reported_state_bytes(&self) -> Option<u64> {

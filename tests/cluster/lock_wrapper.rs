@@ -178,6 +178,30 @@ fn no_process_of_a_command_outlives_its_protection() {
 }
 
 #[test]
+fn the_lock_is_held_until_the_children_of_its_command_have_ended() {
+    let cluster = Cluster::one_with_locks();
+    let job = |how| format!("{how} sh -c 'echo child $$; exec sleep 300' & exit 0");
+    let mut holder = lock(&cluster, "a", &job(""));
+    let mut interrupted = lock(&cluster, "b", &job("setsid"));
+    for (verb, name) in [(&holder, "a"), (&interrupted, "b")] {
+        verb.says(&format!("waiting for process {}", named(verb, "child ")));
+        lock(&cluster, &format!("{name} --no-wait"), "true").demand_exit(10);
+    }
+    kill_process(named(&holder, "child "), Signal::TERM).expect("it runs");
+    holder.demand_exit(0);
+    interrupted.signal(Signal::TERM);
+    interrupted.demand_exit(143);
+    assert_eq!(state(named(&interrupted, "child ")), 'Z');
+
+    let mut starter = lock(&cluster, "a --no-wait --allow-daemons", &job("setsid"));
+    starter.demand_exit(0);
+    let daemon = named(&starter, "child ");
+    lock(&cluster, "a --no-wait", "true").demand_exit(0);
+    assert_ne!(state(daemon), 'Z');
+    kill_process(daemon, Signal::KILL).expect("it runs");
+}
+
+#[test]
 fn a_command_that_has_ended_in_time_is_not_said_to_have_lost_its_lock() {
     let cluster = Cluster::one_with_locks();
     let job = "trap 'exit 3' USR1; echo job $$; while :; do sleep 0.1; done";

@@ -4,7 +4,7 @@ use crate::harness::{Cluster, PATIENCE, Verb, eventually, margay, text};
 use margay_client::QueueError;
 use margay_client::resources::queue::{Queues, Refused};
 use margay_client::sync::{Client, Queue};
-use rustix::process::Signal;
+use rustix::process::{Pid, Signal, kill_process};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::path::Path;
@@ -137,6 +137,30 @@ fn a_worker_acknowledges_what_succeeds_and_gives_back_the_rest() {
     robbed.demand_exit(0);
     shell(&cluster, "push jobs a b --delay 0s", 0);
     work(&cluster, &["--wait", "0s"], "true").demand_exit(0);
+    assert_eq!(counts(&queue), [0, 0, 0]);
+}
+
+#[test]
+fn an_item_is_done_only_when_the_children_of_its_command_have_ended() {
+    let cluster = start(&["tries_max=1"]);
+    let queue = jobs(&cluster);
+    shell(&cluster, "push jobs a", 0);
+    let mut stopped = work(&cluster, &[], "setsid sleep 300 &");
+    stopped.says("waiting for process");
+    assert_eq!(counts(&queue), [0, 1, 0]);
+    stopped.signal(Signal::TERM);
+    stopped.demand_exit(0);
+    assert_eq!(counts(&queue), [1, 0, 0], "the child's work was cut short");
+
+    let mut worker = work(&cluster, &["--count", "1"], "(sleep 0.3; echo done) &");
+    worker.demand_exit(0);
+    assert!(worker.printed().contains("done"));
+    shell(&cluster, "push jobs b", 0);
+    let options = ["--count", "1", "--allow-daemons"];
+    let mut starter = work(&cluster, &options, "sleep 300 & echo daemon $!");
+    starter.demand_exit(0);
+    let daemon = Pid::from_raw(starter.says("daemon ").parse().unwrap());
+    kill_process(daemon.unwrap(), Signal::KILL).expect("it still runs");
     assert_eq!(counts(&queue), [0, 0, 0]);
 }
 

@@ -1,6 +1,9 @@
 //! Controls a *job*: the user's command, together with all processes that it starts. A job runs under a lock
 //! (`margay lock`) or under the lease of a queue item (`margay queue work`).
 //!
+//! A job lasts until its last process has ended. Otherwise the next holder would run beside a child that the command
+//! has left working in the background. `--allow-daemons` is for commands whose descendants are meant to stay.
+//!
 //! The command stays in the process group of `margay lock`. So the terminal, the shell and the other programs of a
 //! pipeline treat the command as if it had been started directly. Because the job has no process group of its own, its
 //! processes are found by their ancestry.
@@ -20,6 +23,7 @@ use super::signals::Signals;
 use super::subprocess::{ReceiveResult, Role, Subprocess};
 use super::witness::{Witness, is_witness};
 use crate::terminal::Console;
+use clap::Args;
 use margay_client::clock::now_ns;
 use margay_client::operator::Deadline;
 use margay_engine::codes::{Code, Failure};
@@ -39,10 +43,24 @@ pub(crate) const POLL_PAUSE: Duration = Duration::from_millis(10);
 /// How long to wait for a process to die of SIGKILL. A process that is blocked on a disk can take longer.
 const KILL_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// How long the descendants of a command may outlive it once a signal has asked the job to end. They are then killed.
+pub(crate) const GRACE: Duration = Duration::from_secs(10);
+
+/// How long the descendants of a command may outlive it before the user is told what the job waits for.
+const LEFTOVER_NOTE_DELAY: Duration = Duration::from_secs(2);
+
 /// The exit code of a shell for a command that is not found.
 const NOT_FOUND: i32 = 127;
 /// The exit code of a shell for a command that cannot be executed.
 const NOT_RUNNABLE: i32 = 126;
+
+/// The option that decides whether a job ends with its command or with its last process.
+#[derive(Args, Clone, Copy, Debug)]
+pub(crate) struct DaemonOption {
+    /// Do not wait for the processes that the command leaves running
+    #[arg(long)]
+    allow_daemons: bool,
+}
 
 /// A handle to a job and its two helpers. Dropping it kills the guard and the witness, but not the command.
 pub(crate) struct Job {
@@ -61,6 +79,9 @@ pub(crate) struct Job {
     /// The latest deadline that was sent to the guard, or 0 if none was.
     until_ns: u64,
     stage: Stage,
+    allows_daemons: bool,
+    /// When `take_leftover_note` returns its text. It is set when the command ends, and cleared by that call.
+    leftover_note_due: Option<Deadline>,
 }
 
 /// The state of the command.
@@ -91,7 +112,11 @@ pub(crate) struct GuardState {
 impl Job {
     /// Starts the guard and the witness. The guard starts the command only after the first [`Self::allow`]. `argv` are
     /// the command and its arguments, and `variables` are added to its environment.
-    pub(crate) fn prepare(argv: &[OsString], variables: &[(&str, &str)]) -> io::Result<Self> {
+    pub(crate) fn prepare(
+        argv: &[OsString],
+        variables: &[(&str, &str)],
+        daemons: DaemonOption,
+    ) -> io::Result<Self> {
         set_child_subreaper(Some(getpid()))?;
         let (own_process, witness) = (Process::current()?, Witness::start()?);
         let adopted_tree = ProcessTree::descendants_of(own_process.id).excluding_existing();
@@ -105,6 +130,8 @@ impl Job {
             input: None,
             until_ns: 0,
             stage: Stage::NotStarted,
+            allows_daemons: daemons.allow_daemons,
+            leftover_note_due: None,
         })
     }
 
@@ -157,9 +184,9 @@ impl Job {
         }
     }
 
-    /// Forwards `signals`, which this process has received, to the job's processes except daemons (see `attached`).
-    /// Skips a process that already got the signal as a member of the process group. `caught` holds the signals that
-    /// are still pending in this process.
+    /// Forwards `signals`, which this process has received, to the processes that `attached` returns. Skips a process
+    /// that already got the signal as a member of the process group. `caught` holds the signals that are still pending
+    /// in this process.
     ///
     /// Returns the ids of the processes for which sending failed for lack of permission. With several signals, only the
     /// failures of the last signal are returned.
@@ -192,12 +219,39 @@ impl Job {
         signal_and_wake(Signal::TERM, &self.members())
     }
 
-    /// Returns the processes of the job, except for daemons. A process counts as a *daemon* if it is in neither of
+    /// Returns whether the lock or lease must be kept for the descendants of a command that has ended. With
+    /// `--allow-daemons`, that is so only after a signal has asked the job to end: a shell then dies at once, while
+    /// its children are still cleaning up.
+    pub(crate) fn has_leftovers(&self, is_signalled: bool) -> bool {
+        if self.allows_daemons {
+            return is_signalled && !self.attached().is_empty();
+        }
+        // Only the guard's exit proves that no process is left, because a scan of `/proc` can miss a new one.
+        let GuardState {
+            has_expired,
+            exit_status,
+            ..
+        } = self.guard_state;
+        has_expired || !exit_status.is_some_and(|it| it.success())
+    }
+
+    /// Returns a message that names the processes that have outlived the command. Returns it at most once, and only
+    /// after `LEFTOVER_NOTE_DELAY`.
+    pub(crate) fn take_leftover_note(&mut self) -> Option<String> {
+        self.leftover_note_due.take_if(|it| it.left().is_none())?;
+        let ids = Vec::from_iter(self.members().iter().map(|it| it.id.to_string()));
+        (!self.allows_daemons && !ids.is_empty()).then(|| {
+            let ids = ids.join(", ");
+            format!("waiting for process {ids}, which the command has left running; --allow-daemons does not wait")
+        })
+    }
+
+    /// Returns the processes of the job. With `--allow-daemons`, leaves out the *daemons*, which are in neither of
     /// these Unix sessions: the session of this process, and a session that the command leads.
     pub(crate) fn attached(&self) -> Vec<Process> {
         let sessions = [Some(self.own_process.session), self.guard_state.command];
         let mut members = self.members();
-        members.retain(|it| sessions.contains(&Some(it.session)));
+        members.retain(|it| !self.allows_daemons || sessions.contains(&Some(it.session)));
         members
     }
 
@@ -242,6 +296,7 @@ impl Job {
             FAILED => self.stage = Stage::Failed(number_i32),
             EXPIRED => self.guard_state.has_expired = true,
             ENDED => {
+                self.leftover_note_due = Some(Deadline::after(LEFTOVER_NOTE_DELAY));
                 self.stage = Stage::Ended {
                     status: ExitStatus::from_raw(number_i32),
                     ended_in_time: !self.guard_state.has_expired,

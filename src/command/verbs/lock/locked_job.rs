@@ -1,5 +1,4 @@
-//! Supervises a job (the user's command and its descendants) so that the command runs only while its lock is held. If
-//! the command exits by itself, its descendants keep running without the lock.
+//! Supervises a job (the user's command and its descendants) so that it runs only while its lock is held.
 //!
 //! The lock is *in doubt* when the cluster has not confirmed it for most of its TTL. The job then gets SIGTERM, so that
 //! it can stop in time. When the lock is lost, the job gets SIGKILL.
@@ -7,7 +6,7 @@
 //! A helper process, the *guard*, starts the command and kills the job if the lock expires. `Job::allow` sends the
 //! guard the lock's expiry time, and the first such call lets the command start.
 
-use super::job::{Job, POLL_PAUSE, Stage};
+use super::job::{GRACE, Job, POLL_PAUSE, Stage};
 use super::process_tree::{self, unsignalled_text};
 use super::signals::{Signals, TERMINATION_SIGNALS};
 use crate::terminal::Console;
@@ -18,11 +17,6 @@ use rustix::process::Signal;
 use std::io;
 use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
-use std::time::Duration;
-
-/// How long the descendants of a command may outlive it before they are killed. This applies only if a signal has asked
-/// the command to end, either from the user or because the lock is in doubt. A loss of the lock cuts it short.
-const GRACE: Duration = Duration::from_secs(10);
 
 /// The reason that is shown when the lock counts as lost because the cluster has not confirmed it in time.
 const UNCONFIRMED: &str = "the cluster has not confirmed it within --ttl";
@@ -33,9 +27,10 @@ pub(super) const NOT_STARTED: &str = "was not started";
 /// How a job has ended.
 #[derive(Debug)]
 pub(super) enum JobOutcome {
-    /// The command ended while the lock was held, and was not terminated because of a doubt about the lock.
+    /// The job ended while the lock was held, and was not terminated because of a doubt about the lock.
     Completed(ExitStatus),
-    /// This signal arrived before the command was started.
+    /// This signal arrived before the command was started, or it ended the descendants of a command that had
+    /// already succeeded.
     Interrupted(Signal),
     NotRunnable(io::Error),
     /// The lock was lost, the job was terminated because the lock was in doubt, or the guard has died.
@@ -61,7 +56,11 @@ pub(super) struct LockedJob<'a> {
     interruption: Option<Signal>,
     /// Whether the job was sent SIGTERM because the lock was in doubt.
     sent_sigterm: bool,
-    /// The end of the `GRACE` period, which begins when the command ends.
+    /// Whether the command has ended, and the lock is kept for its descendants.
+    awaits_leftovers: bool,
+    /// The first signal that asked for the job to end, if only descendants of the command were left by then.
+    late_interruption: Option<Signal>,
+    /// The end of the `GRACE` period, which begins once the command has ended and the job was asked to end.
     grace_deadline: Option<Deadline>,
     /// Whether the warning about descendants that cannot be killed was printed.
     has_warned: bool,
@@ -75,6 +74,8 @@ impl<'a> LockedJob<'a> {
             job,
             interruption: None,
             sent_sigterm: false,
+            awaits_leftovers: false,
+            late_interruption: None,
             grace_deadline: None,
             has_warned: false,
         }
@@ -112,6 +113,9 @@ impl<'a> LockedJob<'a> {
             .iter()
             .copied()
             .find(|it| TERMINATION_SIGNALS.contains(it));
+        if self.awaits_leftovers && self.interruption.is_none() {
+            self.late_interruption = ending_signal;
+        }
         self.interruption = ending_signal.or(self.interruption);
         let denied_pids = self.job.forward_signals(&received, signals);
         self.warn("a signal was not passed on", &denied_pids);
@@ -123,7 +127,8 @@ impl<'a> LockedJob<'a> {
     /// Checks the state of the command and the guard. Returns the outcome if the job is over.
     fn check_job(&mut self) -> Option<JobOutcome> {
         let guard_state = self.job.guard_state();
-        if matches!(self.job.stage(), Stage::Ended { .. }) {
+        let has_ended = matches!(self.job.stage(), Stage::Ended { .. });
+        if has_ended && (self.sent_sigterm || self.interruption.is_some()) {
             self.grace_deadline
                 .get_or_insert_with(|| Deadline::after(GRACE));
         }
@@ -140,13 +145,17 @@ impl<'a> LockedJob<'a> {
             }
             Stage::Ended {
                 status,
-                ended_in_time,
+                ended_in_time: true,
             } => {
-                if ended_in_time && (self.interruption.is_none() || self.poll_leftovers()) {
-                    return Some(JobOutcome::Completed(status));
+                if !self.job.has_leftovers(self.interruption.is_some()) {
+                    let signal = self.late_interruption.filter(|_| status.success());
+                    return Some(
+                        signal.map_or(JobOutcome::Completed(status), JobOutcome::Interrupted),
+                    );
                 }
+                self.await_leftovers();
             }
-            Stage::NotStarted | Stage::Running => {}
+            Stage::NotStarted | Stage::Running | Stage::Ended { .. } => {}
         }
         if guard_state.has_expired {
             return Some(self.kill_after_loss(UNCONFIRMED.to_owned()));
@@ -179,21 +188,20 @@ impl<'a> LockedJob<'a> {
         None
     }
 
-    /// Polls the processes that an interrupted command has left behind, ignoring daemons. Sends them SIGKILL if the
-    /// grace period is over. Returns whether they have all ended.
-    ///
-    /// For example, a shell dies of a signal at once, while its children are still cleaning up. The lock is not
-    /// released until they are gone, even if they cannot be killed.
-    fn poll_leftovers(&mut self) -> bool {
-        let leftovers = self.job.attached();
+    /// Called while descendants outlive the command. Tells the user about them, and sends them SIGKILL if the grace
+    /// period is over. The lock is not released until they are gone, even if they cannot be killed.
+    fn await_leftovers(&mut self) {
+        self.awaits_leftovers = true;
+        if let Some(text) = self.job.take_leftover_note() {
+            self.console.note_with_timeout(text);
+        }
         if self.is_grace_over() {
-            let denied_pids = process_tree::send(Signal::KILL, &leftovers);
+            let denied_pids = process_tree::send(Signal::KILL, &self.job.attached());
             if !self.has_warned {
                 self.warn("waiting for what the command has left", &denied_pids);
                 self.has_warned = !denied_pids.is_empty();
             }
         }
-        leftovers.is_empty()
     }
 
     fn is_grace_over(&self) -> bool {
@@ -213,6 +221,12 @@ impl<'a> LockedJob<'a> {
         let command = match self.job.stage() {
             Stage::Failed(_) => NOT_STARTED.to_owned(),
             Stage::NotStarted if self.job.guard_state().has_expired => NOT_STARTED.to_owned(),
+            Stage::Ended {
+                status,
+                ended_in_time: true,
+            } if self.awaits_leftovers => {
+                format!("has ended ({status}), but the processes that it left running were ended")
+            }
             Stage::Ended { status, .. }
                 if !self.sent_sigterm && status.signal() != Some(Signal::KILL.as_raw()) =>
             {

@@ -22,7 +22,7 @@ mod witness;
 use crate::cluster::{call_failure, client_failure, keyspaces};
 use crate::terminal::{Console, Globals, Outcome, argument_value, refused};
 use clap::Args;
-use job::{Job, POLL_PAUSE, report_not_started};
+use job::{DaemonOption, Job, POLL_PAUSE, report_not_started};
 use locked_job::{JobOutcome, LockedJob, NOT_STARTED};
 use margay_client::operator::Deadline;
 use margay_client::sync::{Client, Keyspace, LockGuard};
@@ -53,7 +53,8 @@ const SIGNAL_EXIT_BASE: i32 = 128;
 #[derive(Args, Debug)]
 #[command(after_help = "\
 The command gets MARGAY_LOCK, and MARGAY_FENCE: a number that grows with each grant of the lock.
-Signals are passed on to it. If the lock may be lost, it gets SIGTERM, and soon after SIGKILL.
+The lock is held until the command and all processes that it has started have ended. Signals are
+passed on to them. If the lock may be lost, they get SIGTERM, and soon after SIGKILL.
 
 Exit codes: that of the command; 10 if the lock was not granted; 6 if it was lost; 126 or 127
 if the command cannot be started.
@@ -71,7 +72,7 @@ pub(crate) struct Lock {
     command: Vec<OsString>,
 
     /// List holder, age and waiters of the locks that begin with NAME, or all
-    #[arg(long, conflicts_with_all = ["command", "wait", "no_wait", "hold", "helper"])]
+    #[arg(long, conflicts_with_all = ["command", "wait", "no_wait", "hold", "allow_daemons", "helper"])]
     list: bool,
 
     /// A keyspace with the machine `lock`
@@ -93,6 +94,9 @@ pub(crate) struct Lock {
     /// The lock is lost after this time without contact
     #[arg(long = "ttl", value_name = "TIME", value_parser = ttl_ms, default_value = "10s")]
     ttl_ms: u32,
+
+    #[command(flatten)]
+    daemons: DaemonOption,
 
     /// Be a helper of another `margay lock`
     #[arg(long, hide = true, value_enum)]
@@ -313,13 +317,14 @@ impl LockRun<'_> {
             ("MARGAY_LOCK", self.lock.name()),
             ("MARGAY_FENCE", &lock.fence().to_string()),
         ];
-        let (outcome, interruption) = match Job::prepare(&self.lock.command, &variables) {
-            Ok(job) => LockedJob::new(self.console, &lock, job).run(&self.signals),
-            Err(error) => {
-                let why = format!("its guard cannot be started: {error}");
-                (JobOutcome::NotRunnable(std::io::Error::other(why)), None)
-            }
-        };
+        let (outcome, interruption) =
+            match Job::prepare(&self.lock.command, &variables, self.lock.daemons) {
+                Ok(job) => LockedJob::new(self.console, &lock, job).run(&self.signals),
+                Err(error) => {
+                    let why = format!("its guard cannot be started: {error}");
+                    (JobOutcome::NotRunnable(std::io::Error::other(why)), None)
+                }
+            };
         match outcome {
             // `--hold` is skipped after a signal, because a user who interrupts the command does not want to wait.
             JobOutcome::Completed(_) if interruption.is_none() => {

@@ -5,6 +5,7 @@ mod bulk;
 mod context;
 mod dead;
 mod isolation_lock;
+mod job_outcome;
 mod lease;
 mod lines;
 mod list;

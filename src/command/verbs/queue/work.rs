@@ -6,19 +6,20 @@
 //!
 //! An item has a limited number of tries. After the job, the worker does one of three things with the item:
 //!
-//! * It *acknowledges* the item, which removes it, if the command has exited with 0.
+//! * It *acknowledges* the item, which removes it, if the command has exited with 0 and its descendants have ended.
 //! * It *gives back* the item, which uses up a try, if the command has failed or the worker had to kill it.
-//! * It *puts back* the item, which uses up no try, if the command was not started, or has failed while the worker was
-//!   stopping.
+//! * It *puts back* the item, which uses up no try, if the command was not started, or if the job has failed or was cut
+//!   short while the worker was stopping.
 //!
 //! An item is *suspect* if it may have crashed its previous worker. With `--parallel`, a suspect item that has reached
 //! `FIRST_ISOLATED_TRY` tries runs alone, so that another crash does not use up the tries of other items. If the other
 //! workers stay busy for `ISOLATION_TIMEOUT`, the item runs beside them after all.
 
-use super::super::lock::job::{Job, POLL_PAUSE, Stage, report_not_started};
+use super::super::lock::job::{DaemonOption, Job, POLL_PAUSE, Stage, report_not_started};
 use super::super::lock::signals::{Signals, TERMINATION_SIGNALS};
 use super::context::{Connection, Context, parse_queue_name};
 use super::isolation_lock::IsolationLock;
+use super::job_outcome::{JobOutcome, JobStop, kill};
 use super::lease::{Lease, is_transient};
 use crate::terminal::{Console, Outcome, argument_value};
 use clap::{Args, ValueEnum, value_parser};
@@ -34,13 +35,8 @@ use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
-use std::process::ExitStatus;
 use std::sync::mpsc::channel;
 use std::time::Duration;
-
-/// How long a stopping worker lets the descendants of a command outlive it before it kills them. A worker that is not
-/// stopping neither waits for such descendants nor kills them.
-const GRACE: Duration = Duration::from_secs(10);
 
 /// How long a stopping worker waits for the answer to a pending `take` request. If the answer has an item, the worker
 /// puts the item back.
@@ -59,12 +55,13 @@ const FIRST_ISOLATED_TRY: u32 = 3;
 /// Run a command for each item, which it gets on standard input
 #[derive(Args, Debug)]
 #[command(after_help = "\
-The item is acknowledged if the command exits with 0, and given back otherwise. The command gets
-MARGAY_QUEUE, MARGAY_ITEM (the id), MARGAY_ITEM_KEY (which never repeats), MARGAY_TRIES and
-MARGAY_FENCE. It is killed before its item can return: if the cluster confirms nothing for nine
-tenths of --lease, or for 4.5 seconds if that is shorter. SIGTERM and Ctrl-C end the work. By
---on-stop, the signal goes to all that the command has started, to the command alone, or to nobody:
-the command then finishes its item, unless a second signal comes.
+Once the command and all that it has started have ended, the item is acknowledged if the command has
+exited with 0, and given back otherwise. The command gets MARGAY_QUEUE, MARGAY_ITEM (the id),
+MARGAY_ITEM_KEY (which never repeats), MARGAY_TRIES and MARGAY_FENCE. It is killed before its item
+can return: if the cluster confirms nothing for nine tenths of --lease, or for 4.5 seconds if that
+is shorter. SIGTERM and Ctrl-C end the work. By --on-stop, the signal goes to all that the command
+has started, to the command alone, or to nobody: the command then finishes its item, unless a second
+signal comes.
 
 Exit codes: 0 when it is told to stop, or after --count or --wait; 126 or 127 if the command cannot
 be started.")]
@@ -101,6 +98,9 @@ pub(super) struct Work {
         hide_possible_values = true
     )]
     on_stop: OnStop,
+
+    #[command(flatten)]
+    daemons: DaemonOption,
 
     /// Run up to N commands at once
     #[arg(long, value_name = "N", default_value_t = 1)]
@@ -149,18 +149,6 @@ struct Worker<'a> {
     postpone_until: Option<Deadline>,
     /// Whether a signal has asked the worker to stop.
     is_stopping: bool,
-}
-
-/// How the job of one item has ended.
-enum JobOutcome {
-    Completed(ExitStatus),
-    NotRunnable(io::Error),
-    /// The job had to be killed. Holds the message for the user.
-    Killed(String),
-    /// The command was not started, for example because a signal arrived or the lease ended first.
-    NotStarted,
-    /// The item must run alone, but other workers are busy.
-    Postponed,
 }
 
 impl Work {
@@ -371,81 +359,84 @@ impl Worker<'_> {
                 .into_iter()
                 .chain(key.as_deref().map(|it| ("MARGAY_ITEM_KEY", it))),
         );
-        Ok(Job::prepare(&self.work.command, &variables)?.with_input(input.into()))
+        Ok(
+            Job::prepare(&self.work.command, &variables, self.work.daemons)?
+                .with_input(input.into()),
+        )
     }
 
     /// Supervises a job until its outcome is known. The job has a *guard*, a helper process that starts the command
     /// after the first `Job::allow`. The guard kills the job at the deadline of the latest `allow`, even if this
     /// process is suspended.
     fn supervise(&mut self, mut job: Job, mut lease: Lease<'_>) -> JobOutcome {
-        let mut grace = None;
+        let mut stop = JobStop::default();
         let deadline = Deadline::after(self.work.job_timeout.unwrap_or(Duration::MAX));
         loop {
+            let had_ended = matches!(job.stage(), Stage::Ended { .. });
             job.poll_guard();
             let is_held = lease.extend_if_due();
             if !job.was_allowed() && (!is_held || self.should_stop()) {
                 return JobOutcome::NotStarted;
             }
             job.allow(lease.safe_until_ns());
+            if job.stage() != Stage::NotStarted && self.forward_signals(&mut job) {
+                stop.on_signal(had_ended);
+            }
             // The exit status cannot be trusted if the guard's deadline passed first. A command may exit with 0
             // although the guard has killed some of its descendants.
-            let has_ended_in_time = matches!(
-                job.stage(),
-                Stage::Ended {
-                    ended_in_time: true,
-                    ..
+            if let Stage::Ended {
+                status,
+                ended_in_time: true,
+            } = job.stage()
+            {
+                if let Some(outcome) = stop.check_leftovers(&mut job, status) {
+                    return outcome;
                 }
-            );
-            if job.guard_state().has_expired && !has_ended_in_time {
+                if let Some(text) = job.take_leftover_note() {
+                    self.console.note_with_timeout(text);
+                }
+            }
+            if job.guard_state().has_expired {
                 return kill(job, "the cluster has not confirmed its lease in time");
             }
             match (job.stage(), job.guard_state().exit_status) {
                 (Stage::Failed(number), _) => {
                     return JobOutcome::NotRunnable(io::Error::from_raw_os_error(number));
                 }
-                (Stage::Ended { status, .. }, _) => {
-                    // Ctrl-C reaches the command and this process at the same time. If the command is a shell, it dies
-                    // at once, but its children take longer. So a stopping worker waits for the descendants.
-                    if !self.should_stop() || job.attached().is_empty() {
-                        return JobOutcome::Completed(status);
-                    }
-                    if grace
-                        .get_or_insert_with(|| Deadline::after(GRACE))
-                        .left()
-                        .is_none()
-                    {
-                        let _ = job.kill();
-                        return JobOutcome::Completed(status);
-                    }
-                }
                 (Stage::NotStarted, Some(end)) => {
                     let why = format!("its guard has ended ({end})");
                     return JobOutcome::NotRunnable(io::Error::other(why));
                 }
-                (Stage::Running, Some(_)) => return kill(job, "its guard has ended"),
-                (Stage::Running, None) if deadline.left().is_none() => {
-                    return kill(job, "--job-timeout is over");
+                (Stage::NotStarted, None) => {}
+                (Stage::Running | Stage::Ended { .. }, Some(_)) => {
+                    return kill(job, "its guard has ended");
                 }
-                (Stage::Running, None) => {
-                    let received = self.signals.take_all();
-                    let is_first_stop = !self.is_stopping
-                        && received.iter().any(|it| TERMINATION_SIGNALS.contains(it));
-                    self.is_stopping |= is_first_stop;
-                    match self.work.on_stop {
-                        _ if received.is_empty() => {}
-                        OnStop::Finish if is_first_stop => {}
-                        OnStop::SignalCommand => job.forward_to_command(&received, &self.signals),
-                        OnStop::SignalAll | OnStop::Finish => {
-                            _ = job.forward_signals(&received, &self.signals)
-                        }
+                (Stage::Running | Stage::Ended { .. }, None) => {
+                    if deadline.left().is_none() {
+                        return kill(job, "--job-timeout is over");
                     }
                 }
-                (Stage::NotStarted, None) => {}
             }
             if !is_held {
                 return kill(job, "its lease has ended");
             }
         }
+    }
+
+    /// Consumes the pending signals, and forwards them to the job as `--on-stop` says. Returns whether the job was
+    /// asked to end.
+    fn forward_signals(&mut self, job: &mut Job) -> bool {
+        let received = self.signals.take_all();
+        let is_stop = received.iter().any(|it| TERMINATION_SIGNALS.contains(it));
+        let is_first_stop = is_stop && !self.is_stopping;
+        self.is_stopping |= is_stop;
+        match self.work.on_stop {
+            _ if received.is_empty() => {}
+            OnStop::Finish if is_first_stop => return false,
+            OnStop::SignalCommand => job.forward_to_command(&received, &self.signals),
+            OnStop::SignalAll | OnStop::Finish => _ = job.forward_signals(&received, &self.signals),
+        }
+        is_stop
     }
 
     /// Reports the job's outcome to the queue: acknowledges the item, gives it back (which counts as a try), or puts it
@@ -478,9 +469,10 @@ impl Worker<'_> {
                 );
                 (false, false)
             }
-            JobOutcome::NotStarted | JobOutcome::NotRunnable(_) | JobOutcome::Postponed => {
-                (false, false)
-            }
+            JobOutcome::NotStarted
+            | JobOutcome::NotRunnable(_)
+            | JobOutcome::Interrupted
+            | JobOutcome::Postponed => (false, false),
         };
         loop {
             let settled = match (succeeded, uses_try) {
@@ -503,11 +495,4 @@ impl Worker<'_> {
             }
         }
     }
-}
-
-fn kill(mut job: Job, why: &str) -> JobOutcome {
-    JobOutcome::Killed(match job.kill() {
-        Ok(()) => format!("the command was killed, because {why}"),
-        Err(obstacle) => format!("the command runs on although {why}: {obstacle}"),
-    })
 }

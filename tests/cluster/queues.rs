@@ -4,9 +4,11 @@ use crate::harness::{Cluster, PATIENCE, Verb, eventually, margay, text};
 use margay_client::QueueError;
 use margay_client::resources::queue::{Queues, Refused};
 use margay_client::sync::{Client, Queue};
+use rustix::io::ioctl_fionread;
 use rustix::process::{Pid, Signal, kill_process};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
+use std::io::Read;
 use std::path::Path;
 use std::process::Stdio;
 use std::sync::Mutex;
@@ -102,6 +104,36 @@ fn the_shell_pushes_takes_and_removes_items_within_the_limits_and_across_a_resta
     shell(&cluster, "delete jobs --yes", 0);
     shell(&cluster, "list jobs", 10);
     shell(&cluster, "retry jobs", 10);
+}
+
+#[test]
+fn items_that_the_reader_of_a_pipe_has_not_read_stay_in_the_queue() {
+    let cluster = start(&["tries_max=1"]);
+    let queue = jobs(&cluster);
+    shell(&cluster, "push jobs a b c d", 0);
+    let take = |lease| {
+        let mut take = margay(&["-e", &cluster.endpoints()[0], "--timeout", "30s"]);
+        take.args(["queue", "take", "jobs", "--count", "4", "--lease", lease]);
+        take.stdout(Stdio::piped())
+            .stderr(Stdio::null())
+            .spawn()
+            .unwrap()
+    };
+    // Like `head -1`, the reader reads a whole buffer. It closes the pipe when the next item is there.
+    let mut closed = take("1m");
+    let (mut pipe, mut buffer) = (closed.stdout.take().unwrap(), [0; 64]);
+    let bytes = pipe.read(&mut buffer).unwrap();
+    assert_eq!(&buffer[..bytes], b"a\n");
+    eventually("the second item", || match ioctl_fionread(&pipe) {
+        Ok(2) => Ok(()),
+        other => Err(other),
+    });
+    drop(pipe);
+    assert!(!closed.wait().unwrap().success());
+    assert_eq!(counts(&queue), [3, 0, 0]);
+
+    assert_eq!(take("3s").wait().unwrap().code(), Some(6));
+    assert_eq!(shell(&cluster, "take jobs --count 9", 0), "b\nc\nd\n");
 }
 
 #[test]

@@ -5,6 +5,7 @@ pub(crate) mod argument_value;
 mod bytes;
 mod console;
 mod globals;
+mod pipe;
 mod progress;
 mod quantity;
 pub(crate) mod refused;
@@ -20,13 +21,14 @@ use margay_engine::codes::{Exit, Failure};
 pub(crate) use bytes::ByteFormat;
 pub(crate) use console::{Console, Envelope, print_error_object};
 pub(crate) use globals::{CLUSTER_VARIABLE, ENDPOINTS_VARIABLE, Globals, Output};
+pub(crate) use pipe::{Delivery, has_reader};
 pub(crate) use progress::Progress;
 pub(crate) use quantity::{counted, date, exact_size, rough_size, time};
 pub(crate) use table::{columns, paragraphs, table};
 pub(crate) use text::{decode_text, terminal_safe_json};
 pub(crate) use tls::file_failure;
 pub(crate) use version::version;
-pub(crate) use watch_output::{WatchOutput, has_reader};
+pub(crate) use watch_output::WatchOutput;
 
 /// The result of a subcommand.
 pub(crate) type Outcome = Result<Exit, Failure>;

@@ -3,9 +3,9 @@
 
 use super::console::{Console, Envelope, ErrorReport};
 use super::globals::Output;
+use super::pipe::has_reader;
 use margay_client::operator::Deadline;
 use margay_engine::codes::Failure;
-use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::termios::tcgetwinsize;
 use serde::Serialize;
 use std::io::{IsTerminal, stdout};
@@ -106,17 +106,6 @@ fn truncate_to_screen(text: &str, rows: usize, columns: usize) -> String {
     }
     let cut = text.lines().count() - shown.lines().count();
     format!("{shown}... {cut} more lines do not fit")
-}
-
-/// Returns whether standard output still has a reader. This lets a pipeline such as `watch | head` end.
-///
-/// The `poll` requests no events, so it reports the descriptor only on an error or a hang-up.
-pub(crate) fn has_reader() -> bool {
-    let mut output = [PollFd::from_borrowed_fd(
-        rustix::stdio::stdout(),
-        PollFlags::empty(),
-    )];
-    poll(&mut output, Some(&Timespec::default())) != Ok(1)
 }
 
 #[cfg(test)]

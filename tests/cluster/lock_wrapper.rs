@@ -1,4 +1,5 @@
-//! `margay lock` between a command and its terminal, its shell and other wrappers.
+//! `margay lock` between a command and its terminal, its shell and other wrappers, and what other verbs send to a
+//! terminal.
 
 use crate::harness::{Cluster, Verb, eventually, is_root, margay, now, skip};
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
@@ -97,6 +98,42 @@ fn a_command_shares_its_terminal_with_its_shell_and_its_pipeline() {
     press("exit $?\n");
     terminal.demand_exit(130);
     assert!(!terminal.printed().contains("went7"));
+}
+
+#[test]
+fn stored_control_characters_reach_a_pipe_but_no_terminal() {
+    let cluster = Cluster::one_with_locks();
+    cluster.succeeds(&["keyspace", "create", "kv", "--machine", "map"]);
+    cluster.succeeds(&["keyspace", "create", "queues", "--machine", "queue"]);
+    let stored = "<\x1b]0;title\x07\u{9b}2J\r>";
+    cluster.succeeds(&["kv", "put", "kv", "key", stored]);
+    cluster.succeeds(&["queue", "push", "jobs", stored, stored]);
+    assert_eq!(cluster.succeeds(&["kv", "get", "kv", "key"]), stored);
+    let (text, json) = (
+        r"<\x1b]0;title\x07\xc2\x9b2J\r>",
+        r"<\u001b]0;title\u0007\u009b2J\r>",
+    );
+    for (words, escaped) in [
+        ("kv get kv key", text),
+        ("kv get kv key -o json", json),
+        ("kv list kv -o json", json),
+        ("queue take jobs", text),
+        ("queue take jobs -o json", json),
+        (r#"queue take "$STORED""#, text),
+    ] {
+        let line = format!(r#""$M" --timeout 30s {words}"#);
+        let mut terminal = program(&cluster, &["script", "-qc", &line, "/dev/null"]);
+        let output = terminal
+            .env("SHELL", "/bin/sh")
+            .env("STORED", stored)
+            .output();
+        let shown = String::from_utf8(output.expect("it is installed").stdout).unwrap();
+        assert!(shown.contains(escaped), "{words}: {shown:?}");
+        assert!(
+            !shown.contains(['\x1b', '\x07', '\u{9b}']),
+            "{words}: {shown:?}"
+        );
+    }
 }
 
 #[test]

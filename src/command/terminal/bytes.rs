@@ -160,11 +160,13 @@ impl ByteFormat {
         format!("{prefix}{option}={}", shell_word::quoted(&line))
     }
 
-    /// Returns the bytes to write to a file or a pipe. They are unchanged, unless `--hex` or `--escaped` is given.
-    pub(crate) fn output_bytes(self, bytes: &[u8]) -> Vec<u8> {
-        match self.hex || self.escaped {
-            true => self.line(bytes).into_bytes(),
-            false => bytes.to_vec(),
+    /// Returns the bytes that print one value. A file or a pipe gets the value unchanged, unless `--hex` or `--escaped`
+    /// is given. A terminal would obey control characters, so it gets a line as from [`Self::line`], and a newline.
+    pub(crate) fn output_bytes(self, bytes: &[u8], is_terminal: bool) -> Vec<u8> {
+        match (is_terminal, self.hex || self.escaped) {
+            (true, _) => (self.line(bytes) + "\n").into_bytes(),
+            (false, true) => self.line(bytes).into_bytes(),
+            (false, false) => bytes.to_vec(),
         }
     }
 }
@@ -249,7 +251,7 @@ mod tests {
                 );
             }
             for byte_format in [HEX, ESCAPED] {
-                let file = [byte_format.output_bytes(bytes), b"\n".to_vec()].concat();
+                let file = [byte_format.output_bytes(bytes, false), b"\n".to_vec()].concat();
                 assert_eq!(byte_format.decode_file("file", file), Ok(bytes.to_vec()));
             }
         }

@@ -1,10 +1,12 @@
 //! Prints the output of subcommands, as text or as JSON (`-o json`). Results go to standard output, and messages go to
-//! standard error.
+//! standard error. On a terminal, control characters in either are escaped, so that stored bytes cannot drive it.
 //!
 //! With `-o json`, the error that ends a subcommand is printed as a JSON object. The object goes to standard output if
 //! that is still unused, and otherwise to standard error.
 
+use super::bytes::ByteFormat;
 use super::globals::{Color, Globals, Output};
+use super::text::{json_line, text_for};
 use margay_engine::codes::{Code, Exit, Failure};
 use serde::Serialize;
 use std::cell::{Cell, RefCell};
@@ -18,6 +20,10 @@ use std::time::Duration;
 
 const RED: &str = "\x1b[1;31m";
 const RESET: &str = "\x1b[0m";
+
+/// The terminal sequence that moves to the top of the screen and clears it. It changes no mode of the terminal, so
+/// nothing must be restored if a signal ends the process.
+const CLEAR: &str = "\x1b[H\x1b[J";
 
 /// How long `note_with_timeout` waits for its write. A write that takes longer continues in the background.
 const WRITE_TIMEOUT: Duration = Duration::from_millis(500);
@@ -106,18 +112,23 @@ impl Console {
         text: impl FnOnce(&T) -> String,
     ) {
         let line = match self.output {
-            Output::Json => serde_json::to_string(object).expect("reports have keys of text"),
+            Output::Json => json_line(object),
             Output::Table => text(object),
         };
+        let line = text_for(&stdout(), &line);
         self.record_print_result(writeln!(stdout(), "{line}").and_then(|()| stdout().flush()));
     }
 
-    /// Prints bytes unchanged. On a terminal, a newline is added, so that the prompt begins on its own line.
-    pub(crate) fn print_bytes(&self, bytes: &[u8]) {
-        let end: &[u8] = if stdout().is_terminal() { b"\n" } else { b"" };
+    /// Prints one value, as [`ByteFormat::output_bytes`] formats it.
+    pub(crate) fn print_value(&self, byte_format: ByteFormat, value: &[u8]) {
         let mut out = stdout().lock();
-        let printed = out.write_all(bytes).and_then(|()| out.write_all(end));
+        let printed = out.write_all(&byte_format.output_bytes(value, out.is_terminal()));
         self.record_print_result(printed.and_then(|()| out.flush()));
+    }
+
+    /// Clears the terminal. The next result flushes the sequence, so that the screen does not flicker.
+    pub(super) fn clear_screen(&self) {
+        self.record_print_result(write!(stdout(), "{CLEAR}"));
     }
 
     /// Prints bytes that must not be lost. Returns a write error at once, and treats a closed pipe as an error too.
@@ -164,7 +175,7 @@ impl Console {
         }
         let (done_sender, done_receiver) = channel();
         let writer = thread::Builder::new().spawn(move || {
-            let _ = writeln!(stderr(), "{text}");
+            print_message(&text);
             let _ = done_sender.send(());
         });
         if writer.is_ok() {
@@ -175,13 +186,13 @@ impl Console {
     /// Prints a message about the progress, unless `--quiet` is set.
     pub(crate) fn note(&self, text: &str) {
         if !self.is_quiet {
-            let _ = writeln!(stderr(), "{text}");
+            print_message(text);
         }
     }
 
     /// Prints a message to standard error even with `--quiet`, for example to say that the results are incomplete.
     pub(crate) fn warn(&self, text: &str) {
-        let _ = writeln!(stderr(), "{text}");
+        print_message(text);
     }
 
     /// Returns whether a progress line can be redrawn in place, which needs a terminal and no `--quiet`.
@@ -192,7 +203,7 @@ impl Console {
     /// Prints a detail, if `--verbose` is set.
     pub(crate) fn detail(&self, text: &str) {
         if self.is_verbose {
-            let _ = writeln!(stderr(), "{text}");
+            print_message(text);
         }
     }
 
@@ -206,12 +217,12 @@ impl Console {
 
     /// Prints the error that ends a subcommand.
     pub(crate) fn print_fatal(&self, failure: &Failure) {
-        self.print_final_error(failure, &self.error_text(failure));
+        self.print_final_error(failure, &failure.to_string());
     }
 
     /// Prints an error to standard error, also with `-o json`. Use this if standard output must stay free for results.
     pub(crate) fn print_failure(&self, failure: &Failure) {
-        self.print_error(failure, &self.error_text(failure));
+        self.print_error(failure, &failure.to_string());
     }
 
     /// The shared part of `print_fatal` and `usage_error`. With `-o json` and an unused standard output, prints the
@@ -219,7 +230,7 @@ impl Console {
     fn print_final_error(&self, failure: &Failure, text: &str) {
         if self.output == Output::Json && !self.is_output_taken.get() {
             print_error_object(failure);
-            return self.warn(text);
+            return self.print_error_text(failure, text);
         }
         self.print_error(failure, text);
     }
@@ -228,18 +239,27 @@ impl Console {
     fn print_error(&self, failure: &Failure, text: &str) {
         match self.output {
             Output::Json => self.warn(&error_json(failure)),
-            Output::Table => self.warn(text),
+            Output::Table => self.print_error_text(failure, text),
         }
     }
 
-    /// Formats a failure as text. If colours are on, its message code is red.
-    fn error_text(&self, failure: &Failure) -> String {
-        let (text, code) = (failure.to_string(), failure.code().to_string());
-        match self.is_coloured {
-            true => text.replacen(&code, &format!("{RED}{code}{RESET}"), 1),
-            false => text,
-        }
+    /// Prints the text of a failure to standard error. If colours are on, its message code is red.
+    fn print_error_text(&self, failure: &Failure, text: &str) {
+        let (text, code) = (text_for(&stderr(), text), failure.code().to_string());
+        let _ = match self.is_coloured {
+            true => writeln!(
+                stderr(),
+                "{}",
+                text.replacen(&code, &format!("{RED}{code}{RESET}"), 1)
+            ),
+            false => writeln!(stderr(), "{text}"),
+        };
     }
+}
+
+/// Prints a line to standard error, and ignores a write error.
+fn print_message(text: &str) {
+    let _ = writeln!(stderr(), "{}", text_for(&stderr(), text));
 }
 
 /// Prints an error as JSON to standard output, in place of a result.
@@ -249,7 +269,7 @@ pub(crate) fn print_error_object(failure: &Failure) {
 }
 
 fn error_json(failure: &Failure) -> String {
-    serde_json::to_string(&Envelope::new(ErrorReport::of(failure))).expect("its keys are text")
+    json_line(&Envelope::new(ErrorReport::of(failure)))
 }
 
 impl<'a> ErrorReport<'a> {

@@ -25,7 +25,7 @@ pub(crate) use pipe::{Delivery, has_reader};
 pub(crate) use progress::Progress;
 pub(crate) use quantity::{counted, date, exact_size, rough_size, time};
 pub(crate) use table::{columns, paragraphs, table};
-pub(crate) use text::{decode_text, terminal_safe_json};
+pub(crate) use text::{decode_text, json_line, terminal_safe_json};
 pub(crate) use tls::file_failure;
 pub(crate) use version::version;
 pub(crate) use watch_output::WatchOutput;

@@ -3,6 +3,7 @@
 
 use super::console::Console;
 use super::quantity::time;
+use super::text::text_for;
 use std::io::{Write, stderr};
 use std::time::Duration;
 
@@ -38,7 +39,10 @@ impl<'a> Progress<'a> {
             let filled_columns = permille.min(1_000) * BAR_COLUMNS / 1_000;
             let bar = (0..BAR_COLUMNS).map(|at| if at < filled_columns { '#' } else { '-' });
             let line = format!("[{}] {line}", bar.collect::<String>());
-            let line: String = line.chars().take(LINE_COLUMNS_MAX).collect();
+            let line: String = text_for(&stderr(), &line)
+                .chars()
+                .take(LINE_COLUMNS_MAX)
+                .collect();
             let _ = write!(stderr(), "{CLEAR}{line}");
         } else if elapsed >= self.last_printed.1 + PLAIN_LINE_INTERVAL
             && text != self.last_printed.0

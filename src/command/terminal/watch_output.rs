@@ -14,10 +14,6 @@ use std::time::{Duration, SystemTime};
 /// The pause between two checks of whether standard output still has a reader.
 const READER_POLL_PAUSE: Duration = Duration::from_millis(200);
 
-/// The terminal sequence that moves to the top of the screen and clears it. It changes no mode of the terminal, so
-/// nothing must be restored if a signal ends the process.
-const CLEAR: &str = "\x1b[H\x1b[J";
-
 /// The output of a subcommand that prints a new result after each `interval`.
 pub(crate) struct WatchOutput<'a> {
     console: &'a Console,
@@ -70,10 +66,8 @@ impl<'a> WatchOutput<'a> {
                 true => {
                     let size = tcgetwinsize(stdout()).map_or((0, 0), |it| (it.ws_row, it.ws_col));
                     let full_text = format!("{}\n{}", round.time, text());
-                    format!(
-                        "{CLEAR}{}",
-                        truncate_to_screen(&full_text, size.0.into(), size.1.into())
-                    )
+                    self.console.clear_screen();
+                    truncate_to_screen(&full_text, size.0.into(), size.1.into())
                 }
                 false => format!("{}\n{}\n", round.time, text()),
             });

@@ -1,5 +1,5 @@
-//! `margay kv get`: prints the value of a key. By default the bytes are printed unchanged, so that they can be piped or
-//! stored in a file.
+//! `margay kv get`: prints the value of a key. By default, a pipe or a file gets the bytes unchanged, and a terminal
+//! gets them with escapes.
 
 use super::key::Key;
 use super::read_options::ReadOptions;
@@ -64,7 +64,7 @@ impl Get {
             }
             (Output::Table, Some((version, value))) => {
                 console.detail(&format!("version {version}"));
-                console.print_bytes(&self.key.byte_format.output_bytes(value));
+                console.print_value(self.key.byte_format, value);
             }
             (Output::Table, None) => console.note(&format!(
                 "no value: {} has no key {}",

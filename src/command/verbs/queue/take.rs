@@ -6,7 +6,7 @@
 
 use super::context::{Context, parse_queue_name};
 use super::lease::Lease;
-use crate::terminal::{ByteFormat, Delivery, Envelope, Outcome, Output, argument_value};
+use crate::terminal::{ByteFormat, Delivery, Envelope, Outcome, Output, argument_value, json_line};
 use clap::{Args, value_parser};
 use margay_client::operator::Deadline;
 use margay_engine::codes::{Code, Exit, Failure};
@@ -29,9 +29,9 @@ const ACKNOWLEDGE_INTERVAL: Duration = Duration::from_secs(1);
 #[command(after_help = "\
 One item goes to a pipe or a file as it is. On a terminal or with --count, each item is a line with
 escapes, which --escaped reads back.
-An item is acknowledged once it is written to a file or a terminal, or read from a pipe. If the
-reader closes the pipe first, the item returns. Use `work` to acknowledge an item only after it is
-processed. Without any item, the exit code is 10.")]
+An item is acknowledged once it is written to a file or a terminal, or read from a pipe. If the reader
+closes the pipe first, the item returns. Use `work` to acknowledge an item only after it is processed.
+Without any item, the exit code is 10.")]
 pub(super) struct Take {
     /// The queue
     #[arg(value_parser = parse_queue_name)]
@@ -164,7 +164,7 @@ impl Take {
     }
 
     fn print(&self, context: Context<'_>, fence: u64, item: &Item) -> Result<(), Failure> {
-        let (mut bytes, is_line) = match (context.console.output(), self.count) {
+        let bytes = match (context.console.output(), self.count) {
             (Output::Json, _) => {
                 let json = self.byte_format.json(&item.bytes);
                 let report = Report {
@@ -176,16 +176,13 @@ impl Take {
                     item: json.text,
                     item_hex: json.hex,
                 };
-                let object = serde_json::to_vec(&Envelope::new(report));
-                (object.expect("reports have keys of text"), true)
+                (json_line(&Envelope::new(report)) + "\n").into_bytes()
             }
-            (Output::Table, Some(_)) => (self.byte_format.line(&item.bytes).into_bytes(), true),
-            (Output::Table, None) => (
-                self.byte_format.output_bytes(&item.bytes),
-                stdout().is_terminal(),
-            ),
+            (Output::Table, Some(_)) => (self.byte_format.line(&item.bytes) + "\n").into_bytes(),
+            (Output::Table, None) => self
+                .byte_format
+                .output_bytes(&item.bytes, stdout().is_terminal()),
         };
-        bytes.extend(is_line.then_some(b'\n'));
         context.console.try_print(&bytes)
     }
 }

@@ -26,12 +26,12 @@ pub fn now_ns() -> u64 {
 /// when the client sent the last request that the session's or lease's Raft group has confirmed. The group expires the
 /// session or lease no sooner than `timeout` after that request.
 ///
-/// The client relies on only nine tenths of the timeout, because its clock and the leader's clock can run at different
-/// rates. A time daemon corrects a clock by changing its rate, and chrony by default changes it by up to a twelfth. So
-/// a timeout of 60 seconds can be over when the client has counted only 55.
+/// The client relies on only five sixths of the timeout, because its clock and the leader's clock can run at different
+/// rates. A time daemon corrects a clock by changing its rate, and chrony by default changes it by up to a twelfth. If
+/// the leader's clock is fast and the client's is slow, the leader counts 13 seconds while the client counts 11.
 #[must_use]
 pub fn reliable_until_ns(sent_ns: u64, timeout: Duration) -> u64 {
-    sent_ns.saturating_add(nanoseconds(timeout) / 10 * 9)
+    sent_ns.saturating_add(nanoseconds(timeout) / 6 * 5)
 }
 
 pub(crate) fn nanoseconds(time: Duration) -> u64 {
@@ -48,12 +48,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_client_stops_relying_on_a_timeout_before_a_slewed_clock_can_end_it() {
+    fn a_client_stops_relying_on_a_timeout_before_two_slewed_clocks_can_end_it() {
         for timeout in [1, 10, 600, 1_000_000].map(Duration::from_secs) {
             let reliable_ns = reliable_until_ns(7, timeout) - 7;
-            let with_fast_leader_ns = nanoseconds(timeout) / 13 * 12;
-            let with_slow_client_ns = nanoseconds(timeout) / 12 * 11;
-            assert!(reliable_ns < with_fast_leader_ns.min(with_slow_client_ns));
+            assert!(reliable_ns < nanoseconds(timeout) / 13 * 11);
         }
         assert_eq!(reliable_until_ns(u64::MAX - 1, Duration::MAX), u64::MAX);
     }

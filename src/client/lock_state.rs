@@ -19,9 +19,9 @@ use thiserror::Error;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum LockState {
-    /// The lock is held. At least a tenth of the session timeout remains before the group can expire the session.
+    /// The lock is held. At least a twelfth of the session timeout remains before it can count as lost.
     Held,
-    /// The group has confirmed no renewal for four fifths of the session timeout. The lock is still held, but the
+    /// The group has confirmed no renewal for three quarters of the session timeout. The lock is still held, but the
     /// holder should begin to stop its work.
     Doubtful,
     /// Another client may get the lock at any moment, so the holder must stop immediately. This state is final.
@@ -32,7 +32,7 @@ pub enum LockState {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum LockLoss {
-    /// The group has confirmed no renewal for nine tenths of the session timeout.
+    /// The group has confirmed no renewal for five sixths of the session timeout.
     #[error("the cluster has not confirmed it in time")]
     Unconfirmed,
     /// The session that held or awaited the lock has ended, for the given reason. See [`crate::SessionState::Ended`].
@@ -78,7 +78,7 @@ fn fmt_refused(reason: &Refused, formatter: &mut core::fmt::Formatter<'_>) -> co
 /// no further renewal is confirmed.
 pub(crate) fn evaluate_lock(session: SessionFacts, now_ns: u64) -> (LockState, u64) {
     let timeout = Duration::from_millis(session.timeout_ms.into());
-    let doubtful_ns = session.confirmed_ns + nanoseconds(timeout) / 5 * 4;
+    let doubtful_ns = session.confirmed_ns + nanoseconds(timeout) / 4 * 3;
     let loss_ns = reliable_until_ns(session.confirmed_ns, timeout);
     match session.end {
         Some(reason) => (LockState::Lost(LockLoss::SessionEnded(reason)), u64::MAX),
@@ -99,19 +99,19 @@ mod tests {
         let mut session = SessionFacts {
             id: SessionId::new(1),
             recovery_number: 0,
-            timeout_ms: 1_000,
+            timeout_ms: 1_200,
             confirmed_ns: 5_000 * MS,
             end: None,
             close_after_ns: u64::MAX,
         };
         assert_eq!(
-            evaluate_lock(session, 5_799 * MS),
-            (LockState::Held, 5_800 * MS)
+            evaluate_lock(session, 5_899 * MS),
+            (LockState::Held, 5_900 * MS)
         );
-        let doubtful = (LockState::Doubtful, 5_900 * MS);
-        assert_eq!(evaluate_lock(session, 5_800 * MS), doubtful);
+        let doubtful = (LockState::Doubtful, 6_000 * MS);
+        assert_eq!(evaluate_lock(session, 5_900 * MS), doubtful);
         let unconfirmed = LockState::Lost(LockLoss::Unconfirmed);
-        assert_eq!(evaluate_lock(session, 5_900 * MS).0, unconfirmed);
+        assert_eq!(evaluate_lock(session, 6_000 * MS).0, unconfirmed);
         session.end = Some(Refusal::SessionExpired);
         let ended = LockState::Lost(LockLoss::SessionEnded(Refusal::SessionExpired));
         assert_eq!(evaluate_lock(session, 5_000 * MS).0, ended);

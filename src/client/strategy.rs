@@ -40,7 +40,7 @@ pub enum Renewal {
     Steady,
     /// The client renews the session ten times per session timeout. The leader confirms the renewals of all sessions of
     /// the group in batches, with up to about one log entry per twentieth of the timeout. The session may be suspended
-    /// once the group has had no leader for about three quarters of the timeout.
+    /// once the group has had no leader for about two thirds of the timeout.
     Eager,
 }
 

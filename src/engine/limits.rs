@@ -277,8 +277,9 @@ pub const TICK_NS: u64 = 10_000_000;
 /// Heartbeat interval of a leader with the default election timeout: 6 ticks.
 pub const HEARTBEAT_NS: u64 = 6 * TICK_NS;
 /// Length of a leader's read lease, as a percentage of the time for which its followers promise not to elect another
-/// leader. The margin allows for a leader whose clock runs slower than theirs.
-pub const LEASE_PERCENT: u64 = 90;
+/// leader. The margin allows for a leader whose clock runs slower than theirs. By default, chrony slews a clock
+/// by up to a twelfth, so one clock can run at 11/13 (84.6 %) of the rate of another.
+pub const LEASE_PERCENT: u64 = 83;
 /// Interval, in ticks, of a shard's periodic work, such as timing out reads that have waited too long.
 pub const HOUSEKEEPING_TICKS: u64 = 10;
 const _: () = assert!(

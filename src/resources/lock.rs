@@ -119,7 +119,7 @@ pub struct Release {
 /// also keeps the session alive: if the output is `true`, the session does not expire for one session timeout from the
 /// moment at which the command was submitted.
 ///
-/// The leader measures the timeout on its own clock, so rely on only nine tenths of it. If the command is sent through
+/// The leader measures the timeout on its own clock, so rely on only five sixths of it. If the command is sent through
 /// a gateway, count five seconds in place of the session timeout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]

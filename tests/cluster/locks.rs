@@ -97,7 +97,7 @@ fn a_lock_waits_passes_signals_on_and_ends_as_its_command_did() {
     // Nobody can tell these that their sessions expire. The inner shell has time to clean up.
     let mut alone = lock(&cluster, &["--ttl", "10s"], JOB);
     let slow = r#"sh -c 'trap "sleep 0.2; echo tidy; exit" TERM; echo fence 1; while :; do sleep 1; done'; :"#;
-    // SIGKILL comes a tenth of this time after SIGTERM. That must outlast a pause of the machine.
+    // SIGKILL comes a twelfth of this time after SIGTERM. That must outlast a pause of the machine.
     let mut tidy = Verb::start(
         &cluster,
         &["lock", "other", "--ttl", "38s", "--", "sh", "-c", slow],

@@ -1,7 +1,7 @@
-//! Locks, leases and queue items stay exclusive while a clock is slewed by a twelfth, which is chrony's default limit.
+//! Locks, leases and queue items stay exclusive while clocks are slewed by a twelfth, which is chrony's default limit.
 //!
 //! A holder that gets no answers must give up before the group hands its lock to somebody else. That is hardest when
-//! the node's clock is fast, or the holder's clock is slow. A preloaded library slews the clock of one process.
+//! the node's clock is fast and the holder's clock is slow. A preloaded library slews the clock of one process.
 
 use crate::harness::{Cluster, PATIENCE, Verb, eventually, margay, skip, text};
 use margay_client::clock::now_ns;
@@ -49,7 +49,7 @@ fn cluster_slewed_by(ppm: i32) -> Option<Cluster> {
 
 /// Runs a command under the verb `words`, stops that verb, and starts the verb again. Both commands take the same file
 /// lock, so the second one notices if the first one is still running.
-fn expect_no_overlap(cluster: &Cluster, holder_ppm: i32, words: &[&str]) {
+fn expect_no_overlap(cluster: &Cluster, words: &[&str]) {
     let file = cluster.directory().join(words[0]);
     let start = |ppm, script: &str| {
         let mut command = margay(&["-e", &cluster.endpoints().join(","), "--timeout", "30s"]);
@@ -58,7 +58,10 @@ fn expect_no_overlap(cluster: &Cluster, holder_ppm: i32, words: &[&str]) {
         command.args(["--", "sh", "-c", script, text(&file)]);
         Verb::of(cluster, command)
     };
-    let first = start(holder_ppm, r#"flock "$0" sh -c 'echo started; sleep 120'"#);
+    let first = start(
+        -TWELFTH_PPM,
+        r#"flock "$0" sh -c 'echo started; sleep 120'"#,
+    );
     first.says("started");
     first.signal(Signal::STOP);
     let second = start(
@@ -68,27 +71,18 @@ fn expect_no_overlap(cluster: &Cluster, holder_ppm: i32, words: &[&str]) {
     assert_eq!(second.says("flock exits with "), "0", "both commands ran");
 }
 
-fn expect_exclusive_locks_and_items(node_ppm: i32, holder_ppm: i32) {
-    let Some(cluster) = cluster_slewed_by(node_ppm) else {
+#[test]
+fn no_two_commands_share_a_lock_or_an_item_while_the_node_is_fast_and_the_holder_slow() {
+    let Some(cluster) = cluster_slewed_by(TWELFTH_PPM) else {
         return;
     };
-    expect_no_overlap(&cluster, holder_ppm, &["lock", "job", "--ttl", "30s"]);
+    expect_no_overlap(&cluster, &["lock", "job", "--ttl", "30s"]);
     // The item returns with the worker's session if the lease is longer than ten seconds.
     for lease in ["9s", "1m"] {
         cluster.succeeds(&["queue", "push", lease, "item"]);
         let work = ["queue", "work", lease, "--lease", lease, "--count", "1"];
-        expect_no_overlap(&cluster, holder_ppm, &work);
+        expect_no_overlap(&cluster, &work);
     }
-}
-
-#[test]
-fn no_two_commands_share_a_lock_or_an_item_while_the_clock_of_the_node_is_fast() {
-    expect_exclusive_locks_and_items(TWELFTH_PPM, 0);
-}
-
-#[test]
-fn no_two_commands_share_a_lock_or_an_item_while_the_clock_of_the_holder_is_slow() {
-    expect_exclusive_locks_and_items(0, -TWELFTH_PPM);
 }
 
 #[test]

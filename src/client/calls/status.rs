@@ -27,8 +27,8 @@ pub enum ClientState {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum SessionState {
-    /// The session cannot have expired. The group has confirmed a request that was sent less than nine tenths of the
-    /// session timeout ago. The last tenth is a margin for clocks that run at different rates.
+    /// The session cannot have expired. The group has confirmed a request that was sent less than five sixths of the
+    /// session timeout ago. The last sixth is a margin for clocks that run at different rates.
     Open,
     /// The group has not confirmed the session for too long, and may expire it at any moment. Do not rely on the
     /// session's locks, or on receiving its events. The session cannot become `Open` again until the client reaches a

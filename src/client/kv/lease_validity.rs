@@ -15,7 +15,7 @@ use thiserror::Error;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum LeaseLoss {
-    /// The store has confirmed no renewal for nine tenths of the lease's time to live. The last tenth is a margin for
+    /// The store has confirmed no renewal for five sixths of the lease's time to live. The last sixth is a margin for
     /// clock drift.
     #[error("the cluster has not confirmed it in time")]
     Unconfirmed,
@@ -59,8 +59,8 @@ impl LeaseValidity {
         }
     }
 
-    /// Returns when the next renewal is due: 20% of the TTL after `confirmed_ns`. The lease counts as lost at 90%,
-    /// which leaves 70% of the TTL for retries during an outage.
+    /// Returns when the next renewal is due: 20% of the TTL after `confirmed_ns`. The lease counts as lost at 83%,
+    /// which leaves 63% of the TTL for retries during an outage.
     pub(crate) fn renewal_ns(self) -> u64 {
         self.confirmed_ns.saturating_add(nanoseconds(self.ttl) / 5)
     }
@@ -99,11 +99,11 @@ mod tests {
     #[test]
     fn ttl_counts_from_the_send_time_and_a_late_answer_does_not_undo_a_loss() {
         const MS: u64 = 1_000_000;
-        let mut validity = LeaseValidity::new(2, 0);
-        validity.on_answer(true, 400 * MS, 1_799 * MS);
-        assert_eq!(validity.loss_ns(), 2_200 * MS);
-        assert_eq!(validity.loss(2_199 * MS), None);
-        validity.on_answer(true, 1_800 * MS, 2_200 * MS);
-        assert_eq!(validity.loss(2_200 * MS), Some(LeaseLoss::Unconfirmed));
+        let mut validity = LeaseValidity::new(3, 0);
+        validity.on_answer(true, 600 * MS, 2_499 * MS);
+        assert_eq!(validity.loss_ns(), 3_100 * MS);
+        assert_eq!(validity.loss(3_099 * MS), None);
+        validity.on_answer(true, 2_500 * MS, 3_100 * MS);
+        assert_eq!(validity.loss(3_100 * MS), Some(LeaseLoss::Unconfirmed));
     }
 }

@@ -3,7 +3,7 @@
 //! The answer to an ordinary keep-alive does not prove that, because a deposed leader answers too. A *renewal* is a
 //! keep-alive that the leader confirms only after a log entry has refreshed the session.
 //!
-//! A confirmation is valid for 9/10 of the session timeout. That time counts from when the request was *sent*, because
+//! A confirmation is valid for 5/6 of the session timeout. That time counts from when the request was *sent*, because
 //! the answer may have been delayed. Afterwards the session is *suspended*: it may expire at any moment. The suspension
 //! ends when a recent enough renewal is confirmed.
 //!

@@ -63,6 +63,6 @@ pub(super) const LINGER: Duration = Duration::from_secs(1);
 
 /// The timeout of the gateway's sessions in the cluster. When a session expires, its locks are released.
 ///
-/// A WebSocket client is promised that it keeps its locks for 5 s after a command. A time daemon may slew a clock by
-/// 10% (see `margay_client::clock::reliable_until_ns`), so the timeout is 5 s / 0.9, rounded up.
-pub(super) const SESSION_TIMEOUT_MS: u32 = 5_600;
+/// A WebSocket client is promised that it keeps its locks for 5 s after a command. Because of clock drift, a client
+/// can rely on only five sixths of a timeout (see `margay_client::clock::reliable_until_ns`).
+pub(super) const SESSION_TIMEOUT_MS: u32 = 6_000;

@@ -8,8 +8,9 @@ use margay_types::{NodeId, Random};
 use std::time::Duration;
 
 const MILLION: u64 = 1_000_000;
-/// The maximum drift of a client's clock in either direction, in parts per million.
-const DRIFT_PPM_MAX: u64 = 30_000;
+/// The paces that a client's clock may have. The slowest is just above five sixths, which is the least that sessions
+/// allow for. The fastest is that of a clock which is slewed by a twelfth.
+const PACES: [u64; 3] = [834_000, MILLION, 1_083_333];
 /// The staleness bounds that a query may have. They range from less than a round trip to more than an election takes.
 const STALENESS_MS: [u64; 5] = [0, 3, 20, 100, 700];
 
@@ -22,7 +23,7 @@ pub(crate) struct DriftingClock {
 
 impl DriftingClock {
     pub(crate) fn draw(random: &mut Random) -> Self {
-        let pace = MILLION - DRIFT_PPM_MAX + DRIFT_PPM_MAX * random.below(3);
+        let pace = *random.pick(&PACES);
         Self { pace }
     }
 
@@ -70,7 +71,7 @@ mod tests {
     /// If `virtual_ns_at` returned too early a time, a client would be woken repeatedly before its timer is due.
     #[test]
     fn virtual_ns_at_is_the_first_time_that_shows_a_value() {
-        for pace in [MILLION - DRIFT_PPM_MAX, MILLION, MILLION + DRIFT_PPM_MAX] {
+        for pace in PACES {
             let clock = DriftingClock { pace };
             for shown_ns in (1..100).chain([600_000_000_007]) {
                 assert!(clock.at(clock.virtual_ns_at(shown_ns)) >= shown_ns);

@@ -104,8 +104,8 @@ pub enum QueryLevel {
     /// The query sees all commands that the session issued before it, and never an older state than the session has
     /// already seen.
     Sequential = 1,
-    /// The query is linearizable provided that clock drift is bounded: no node's clock may stop, or run more than 10%
-    /// slower than another node's.
+    /// The query is linearizable provided that clock drift is bounded: no node's clock may stop, or run more than a
+    /// sixth slower than another node's.
     ///
     /// A leader that holds a lease answers without a round trip to its followers. A replica without a lease handles the
     /// query as `Linearizable`. Followers have no lease. Neither do leaders if the cluster's setting `leases` turns

@@ -58,7 +58,7 @@ const FIRST_ISOLATED_TRY: u32 = 3;
 Once the command and all that it has started have ended, the item is acknowledged if the command has
 exited with 0, and given back otherwise. The command gets MARGAY_QUEUE, MARGAY_ITEM (the id),
 MARGAY_ITEM_KEY (which never repeats), MARGAY_TRIES and MARGAY_FENCE. It is killed before its item
-can return: if the cluster confirms nothing for nine tenths of --lease, or for 4.5 seconds if that
+can return: if the cluster confirms nothing for five sixths of --lease, or for 4.1 seconds if that
 is shorter. SIGTERM and Ctrl-C end the work. By --on-stop, the signal goes to all that the command
 has started, to the command alone, or to nobody: the command then finishes its item, unless a second
 signal comes.

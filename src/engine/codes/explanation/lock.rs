@@ -9,8 +9,8 @@ pub(super) const LOCK_LOST: Explanation = Explanation {
               Or its keyspace was deleted, or the process that guards the command was killed.",
     danger: "The command may have done a part of its work. If the message says that it could not be ended, \
              it runs on beside the next holder: end it now.",
-    done: "If the command was running, Margay sent it SIGTERM after four fifths of --ttl, and SIGKILL after nine \
-           tenths. Margay sent SIGKILL at once if the cluster said that the lock is lost, or the guard was killed.",
+    done: "If the command was running, Margay sent it SIGTERM after three quarters of --ttl, and SIGKILL after five \
+           sixths. Margay sent SIGKILL at once if the cluster said that the lock is lost, or the guard was killed.",
     remedy: "Check its work, and run the command again. Choose a longer --ttl if such pauses are usual. Make the \
              protected resource reject any MARGAY_FENCE that is lower than the highest one it has seen.",
     avoid: "Do not rely on the lock alone where two holders at once would do harm.",

@@ -170,9 +170,14 @@ mod tests {
     fn a_promise_is_shortened_by_early_ticks_and_by_drift() {
         let mut starts = RoundStarts::default();
         starts.record(Round(4), 1_000 * MS, MS);
-        for (round, ticks, end_ms) in [(3, 30, 0), (4, 30, 1_243), (9, 5, 1_018), (4, 2, 1_000)] {
+        for (round, ticks, end_us) in [
+            (3, 30, 0),
+            (4, 30, 1_224_100),
+            (9, 5, 1_016_600),
+            (4, 2, 1_000_000),
+        ] {
             let end_ns = starts.promise_end_ns(Round(round), Ticks::new(ticks));
-            assert_eq!(end_ns, end_ms * MS);
+            assert_eq!(end_ns, end_us * 1_000);
         }
     }
 

@@ -38,9 +38,9 @@ use margay_types::{Index, SequenceNumber, SessionId};
 use margay_wire::client::{Identity, Query, QueryLevel};
 use margay_wire::refusal::Refusal;
 
-/// The factor that converts a staleness bound from milliseconds to nanoseconds. It is deliberately 10 % below
-/// 1,000,000, as a margin in case this node's clock runs slow.
-const DISCOUNTED_NS_PER_MS: u64 = 900_000;
+/// The factor that converts a staleness bound from milliseconds to nanoseconds. It is deliberately below 1,000,000,
+/// by the same margin as a lease, in case this node's clock runs slow.
+const DISCOUNTED_NS_PER_MS: u64 = crate::limits::LEASE_PERCENT * 10_000;
 
 /// An additional requirement of a query, besides its consistency level.
 #[derive(Clone, Copy, Debug)]

@@ -38,8 +38,8 @@ pub enum ClientError {
     /// None of the addresses answered, and the request was not sent. Check the addresses, or try again later.
     ///
     /// This error is also used when the client does not even try to send the request, and `reason` then says why. For
-    /// example, an address is invalid, the client was closed, or the node chosen for a read has no replica of the
-    /// group.
+    /// example, an address is invalid, the addresses lead to different clusters, the client was closed, or the node
+    /// chosen for a read has no replica of the group.
     #[error("cannot reach {addresses}: {reason}")]
     NotReached {
         /// The addresses that were tried, separated by commas.

@@ -86,6 +86,10 @@ fn no_key_is_written_into_another_cluster_whose_node_is_among_the_endpoints() {
     let timeout = Duration::from_secs(30);
     let connect =
         |addresses: &str| Client::connect_to("prod", addresses, Options::default(), timeout);
+    for addresses in [format!("{prod},{staging}"), format!("{staging},{prod}")] {
+        let mixed = Client::connect_with(&addresses, Options::default(), timeout).unwrap_err();
+        assert!(mixed.to_string().contains("different clusters"), "{mixed}");
+    }
     let refused = ClientError::Refused(Refusal::OtherCluster);
     assert_eq!(connect(&staging).err(), Some(refused));
     let client = connect(&format!("{staging},{prod}")).expect("one of them is right");

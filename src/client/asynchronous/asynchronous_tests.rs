@@ -4,7 +4,7 @@ use super::{Client, Keyspace, Queue, Session};
 use crate::error::{ClientError, Conclusion, SubmitError};
 use crate::fake_server::{
     Add, Behavior, Counter, GROUP, Get, SPREAD_KEYSPACE, ServerState, TIMEOUT, dead_address,
-    serve_with_state,
+    frozen_server, serve_cluster, serve_with_state,
 };
 use crate::options::Options;
 use margay_resources::lock::Locks;
@@ -40,6 +40,34 @@ async fn a_program_calls_and_asks_by_key() -> Result<(), ClientError> {
     client.close().await?;
     assert_eq!(memory.lock().expect("no panic").closed, 1);
     Ok(())
+}
+
+#[tokio::test]
+async fn addresses_of_different_clusters_are_refused_even_if_their_names_are_equal() {
+    let [prod, twin, staging] =
+        [("prod", 1), ("prod", 2), ("staging", 3)].map(|(name, id)| serve_cluster(name, id));
+    let (options, dead) = (Options::default(), dead_address());
+    for refused in [
+        Client::connect_with(&format!("{prod},{staging}"), options, TIMEOUT).await,
+        Client::connect_with(&format!("{dead},{staging},{prod}"), options, TIMEOUT).await,
+        Client::connect_to("prod", &format!("{prod},{twin}"), options, TIMEOUT).await,
+    ] {
+        let text = refused.expect_err("two clusters answer").to_string();
+        assert!(text.contains(&format!("{prod} of cluster prod")), "{text}");
+    }
+    for addresses in [format!("{prod},{staging}"), format!("{staging},{prod}")] {
+        let named = Client::connect_to("prod", &addresses, options, TIMEOUT).await;
+        named.expect("only one cluster has the name");
+    }
+}
+
+#[tokio::test]
+async fn a_silent_endpoint_does_not_keep_a_client_from_connecting() {
+    let (_listener, silent) = frozen_server();
+    let addresses = format!("{},{silent}", serve_cluster("prod", 1));
+    let connecting = Client::connect_with(&addresses, Options::default(), TIMEOUT * 100);
+    let connected = tokio::time::timeout(TIMEOUT, connecting).await;
+    assert!(matches!(connected, Ok(Ok(_))), "{connected:?}");
 }
 
 #[tokio::test]

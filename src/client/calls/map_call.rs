@@ -6,6 +6,9 @@
 //!
 //! In the first half of its timeout, a call accepts an unconfirmed map only when that search has ended. In the second
 //! half, it accepts such a map at once.
+//!
+//! The call with which a client connects also waits for the comparison of its addresses, likewise for at most half of
+//! its timeout. It fails if they lead to different clusters.
 
 use super::request::Result;
 use crate::calls::answer::AnswerSender;
@@ -20,6 +23,8 @@ pub(super) struct MapCall {
     /// The number that the protocol gave to this call's map request. The reply to that request, or to a later one,
     /// answers the call.
     request_number: u64,
+    /// Whether the client had no map when the call began.
+    is_connecting: bool,
     /// The time from which the call accepts an unconfirmed map. `None` once that time has passed.
     accept_unconfirmed_ns: Option<u64>,
     deadline_ns: u64,
@@ -34,6 +39,7 @@ impl MapCall {
         answer: AnswerSender<Result<SlotMap>>,
     ) -> Self {
         Self {
+            is_connecting: protocol.map().is_none(),
             request_number: protocol.request_fresh_map(),
             accept_unconfirmed_ns: Some(now_ns().midpoint(deadline_ns).min(deadline_ns)),
             deadline_ns,
@@ -55,7 +61,17 @@ impl MapCall {
     /// Returns whether the call can be answered: an acceptable map has arrived, or the addresses belong to another
     /// cluster.
     pub(super) fn can_be_answered(&self, protocol: &Protocol) -> bool {
-        self.has_map(protocol) || is_wrong_cluster(protocol)
+        let must_wait = self.is_connecting
+            && self.accept_unconfirmed_ns.is_some()
+            && protocol.is_comparing_endpoints();
+        self.has_map(protocol) && !must_wait
+            || is_wrong_cluster(protocol)
+            || self.conflict(protocol).is_some()
+    }
+
+    /// Returns the reason why the client must not connect, if its addresses lead to different clusters.
+    fn conflict(&self, protocol: &Protocol) -> Option<String> {
+        protocol.endpoint_conflict().filter(|_| self.is_connecting)
     }
 
     /// Returns whether an acceptable map has arrived. Until `accept_unconfirmed_ns`, an unconfirmed map is acceptable
@@ -70,7 +86,10 @@ impl MapCall {
     /// Answers the call with the map, or with the reason why there is none. `addresses` are the node addresses that the
     /// user gave, for the error message.
     pub(super) fn send_answer(self, protocol: &Protocol, addresses: &str) {
-        let result = if self.has_map(protocol) {
+        let result = if let Some(reason) = self.conflict(protocol) {
+            let addresses = addresses.to_owned();
+            Err(ClientError::NotReached { addresses, reason })
+        } else if self.has_map(protocol) {
             Ok(protocol.slot_map().expect("one was answered"))
         } else if is_wrong_cluster(protocol) {
             Err(ClientError::Refused(Refusal::OtherCluster))

@@ -34,6 +34,7 @@ pub(crate) fn new_protocol(
     let (client, seed) = random_id_and_seed().map_err(|error| not_reached(endpoints, &error))?;
     let mut protocol = Protocol::new(options, addresses, client, seed);
     protocol.choose_tls(tls);
+    protocol.compare_endpoints();
     if let Some(cluster_name) = cluster_name {
         protocol.expect_cluster(cluster_name);
     }

@@ -73,7 +73,8 @@ public_calls!(
         /// The client's timeout is five seconds. To change it, or to learn what it limits, see [`Self::within`].
         ///
         /// # Errors
-        /// Returns `NotReached` if no node answered in time, or if an address is invalid.
+        /// Returns `NotReached` if no node answered in time, if an address is invalid, or if the nodes that answer
+        /// belong to different clusters.
         ///
         /// # Panics
         /// The Tokio client panics outside of a Tokio runtime, or if the runtime has timers disabled. If the runtime

@@ -35,6 +35,7 @@
 
 use super::Protocol;
 use super::completion::Completion;
+use super::endpoint_comparison::SIGHTING_REQUEST;
 use super::reaction::Reaction;
 use super::request_number::{GENERATION_MASK, RequestKind, RequestNumber, SEQUENCE_MASK};
 use crate::protocol::ConnectionId;
@@ -89,6 +90,9 @@ impl Protocol {
             RequestKind::KeepAlive => self.on_keep_alive_answer(connection, response)?,
             RequestKind::Map if number.is_probe() => {
                 self.on_probe_answer(connection, number, response)
+            }
+            RequestKind::Map if number == SIGHTING_REQUEST => {
+                self.on_sighting(connection, response)?
             }
             RequestKind::Map => self.on_map_answer(connection, number, response)?,
         }

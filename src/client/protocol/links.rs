@@ -71,11 +71,16 @@ impl Protocol {
     /// Reports that a dial succeeded.
     pub fn on_connected(&mut self, connection: ConnectionId, now_ns: u64) {
         self.now_ns = self.now_ns.max(now_ns);
-        let cluster = self.router.map().map_or(ClusterId::ZERO, |map| map.cluster);
-        let mut hello = Hello::of_client(HelloKind::Client, cluster);
         let Some(target) = self.link(connection).map(|link| link.target) else {
             return;
         };
+        // A node of another cluster would refuse a hello that names a cluster, and so could not report its own.
+        let map = self
+            .router
+            .map()
+            .filter(|_| !self.awaits_sighting(connection.link));
+        let cluster = map.map_or(ClusterId::ZERO, |map| map.cluster);
+        let mut hello = Hello::of_client(HelloKind::Client, cluster);
         if let Target::Shard { node, shard, .. } = target {
             hello.to_shard = shard;
             let map_node = self.router.map().and_then(|map| map.node(node));
@@ -199,6 +204,7 @@ impl Protocol {
                 self.bind(key);
             }
         }
+        self.request_sighting(connection);
         self.request_map_if_wanted();
         self.send_waiting_queries();
         self.link(connection).is_some()

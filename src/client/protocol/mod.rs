@@ -31,7 +31,8 @@
 //! The submodule `state` holds the data structures. The other submodules hold the logic:
 //!
 //! * Connections: `links`, `link_tls`, `endpoint_fallback` (forwarded ports) and `probes` (silent leaders).
-//! * The cluster: `maps` fetches the map, and `contacts` follows nodes that join and leave.
+//! * The cluster: `maps` fetches the map, `endpoint_comparison` refuses endpoints of different clusters, and
+//!   `contacts` follows nodes that join and leave.
 //! * Sessions: `binding` finds the leader, `readers` binds a session to a follower for reading, `renewal` sends the
 //!   renewals, and `keyed` handles the sessions of idempotency keys.
 //! * Commands and events: `answers` and `reaction` handle responses, `overload` applies backpressure, and `events`
@@ -50,6 +51,7 @@ mod answers;
 mod binding;
 mod completion;
 mod contacts;
+mod endpoint_comparison;
 mod endpoint_fallback;
 mod events;
 mod keyed;
@@ -98,6 +100,7 @@ pub(crate) use state::recovery_order::is_count;
 use state::renewals::Renewals;
 use state::router::Router;
 use state::session::{Binding, CloseStage, Session, Sessions};
+use state::sightings::Sightings;
 use state::timer::Timer;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -132,6 +135,7 @@ pub struct Protocol {
     router: Router,
     /// The progress of the requests for the map.
     maps: MapSearch,
+    sightings: Sightings,
     links: Vec<Link>,
     /// The position in `links` of the link to each destination.
     link_by_target: BTreeMap<Target, u32>,
@@ -203,6 +207,7 @@ impl Protocol {
             endpoint_cursor: 0,
             endpoints,
             router: Router::new(random_start),
+            sightings: Sightings::default(),
             maps: MapSearch {
                 node_cursor: random_start,
                 ..MapSearch::default()

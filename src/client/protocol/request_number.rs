@@ -32,8 +32,8 @@ pub(crate) enum RequestKind {
     Query = 4,
     /// Keeps sessions alive. With a nonzero sequence, it is a *renewal*, which the leader confirms through the log.
     KeepAlive = 5,
-    /// Requests the map of the cluster. With sequence 1, it requests the cluster's name instead. With a nonzero slot,
-    /// it is a *probe*, which asks who leads a group.
+    /// Requests the map of the cluster. With sequence 1 or 2, it asks which cluster the node belongs to. With a nonzero
+    /// slot, it is a *probe*, which asks who leads a group.
     Map = 6,
     /// Subscribes to a session's events. The sequence is the number of that subscription.
     Listen = 7,

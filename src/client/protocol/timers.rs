@@ -56,6 +56,7 @@ impl Protocol {
                 Timer::Map => self.on_map_timer(),
                 Timer::Contacts => self.on_contacts_timer(),
                 Timer::SlowDial(connection) => self.on_slow_dial_timer(connection),
+                Timer::Sightings => self.sightings.close(),
                 Timer::Queries => self.send_waiting_queries(),
                 Timer::TopUp(group) => self.on_top_up_timer(group),
             }

@@ -19,6 +19,7 @@
 //! * `overload_queue` holds the sessions that wait for their turn at an overloaded leader.
 //! * `router` holds the map of the cluster and the known leaders.
 //! * `map_search` tracks the search for a newer map.
+//! * `sightings` records which cluster each endpoint leads to.
 //! * `contact` is the report on connectivity for the application.
 //! * `timer` lists the kinds of timers.
 //!
@@ -39,5 +40,6 @@ pub(crate) mod renewals;
 pub(crate) mod router;
 pub(crate) mod sequencer;
 pub(crate) mod session;
+pub(crate) mod sightings;
 pub(crate) mod space_shortage;
 pub(crate) mod timer;

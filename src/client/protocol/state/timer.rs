@@ -34,4 +34,6 @@ pub(crate) enum Timer {
     Queries,
     /// A few more commands may be sent to the overloaded leader of a group.
     TopUp(GroupId),
+    /// A new client stops waiting for its endpoints to report their clusters.
+    Sightings,
 }

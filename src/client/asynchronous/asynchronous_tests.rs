@@ -71,6 +71,26 @@ async fn a_silent_endpoint_does_not_keep_a_client_from_connecting() {
 }
 
 #[tokio::test]
+async fn a_slow_opening_of_the_session_counts_against_the_first_call() -> Result<(), ClientError> {
+    let (timeout, opening) = (Duration::from_secs(4), Duration::from_secs(3));
+    let (client, memory) = connected().await;
+    let session = client.within(timeout).session::<Counter>("hits").await?;
+    let (sender, is_stalled) = std::sync::mpsc::channel();
+    // The server answers nothing while its state is locked.
+    std::thread::spawn(move || {
+        let mut state = memory.lock().expect("no panic");
+        state.behavior = Behavior::IgnoresCalls;
+        sender.send(()).expect("the test waits");
+        std::thread::sleep(opening);
+    });
+    is_stalled.recv().expect("no panic");
+    let call = session.call(&Add { by: 1 });
+    let ended = tokio::time::timeout(timeout + opening / 2, call).await;
+    assert!(matches!(ended, Ok(Err(_))), "{ended:?}");
+    Ok(())
+}
+
+#[tokio::test]
 async fn names_that_lead_nowhere_are_named() {
     let refused = Client::connect("127.0.0.1:7400,,n2").await;
     let text = refused.expect_err("a name is missing").to_string();

@@ -59,7 +59,7 @@ impl<M: Machine> Session<M> {
     }
 
     /// Returns the driver's handle to the session, and opens the shared session if necessary. Calls through that handle
-    /// time out at `until_ns`. If the session had to be opened, their deadline is later by the time that this took.
+    /// time out at `until_ns`.
     pub(super) async fn open_until(&self, until_ns: u64) -> Result<driver::Session, ClientError> {
         let (sessions, driver) = (self.client.sessions(), self.client.driver());
         match &self.own {

@@ -26,8 +26,7 @@ pub(super) struct Sessions(Mutex<BTreeMap<GroupId, SessionSlot>>);
 impl Sessions {
     /// Returns the shared session of a group, and opens it if there is none. Waits at most until `until_ns`.
     ///
-    /// The timeout of the returned handle is the time that remains until `until_ns`. But if this call opens the
-    /// session, the timeout is computed before the opening, so a call through the handle can end later than `until_ns`.
+    /// The timeout of the returned handle is the time that remains until `until_ns`.
     pub(super) async fn open(
         &self,
         client: &Client,
@@ -59,8 +58,7 @@ impl Sessions {
             .within(time_left(until_ns))
             .open_in_turn(group)
             .await?;
-        *guard = Some(session.clone());
-        Ok(session)
+        Ok(guard.insert(session).within(time_left(until_ns)))
     }
 
     /// Forgets the session `ended`, so that the next call opens a new one. Gives up if the slot stays locked for

@@ -213,6 +213,20 @@ fn a_watch_says_that_it_is_cut_off_and_what_it_cannot_deliver() {
 }
 
 #[test]
+fn a_map_that_was_never_written_can_be_watched_after_version_1() {
+    let cluster = Cluster::one_with_locks();
+    cluster.succeeds(&["keyspace", "create", "kv", "--machine", "map"]);
+    let words = [
+        "kv", "watch", "kv", "a", "--prefix", "--after", "1", "--count", "1",
+    ];
+    let mut watch = Verb::start(&cluster, &words);
+    watch.says("watching after version");
+    cluster.succeeds(&["kv", "put", "kv", "a", "first"]);
+    watch.demand_exit(0);
+    assert_eq!(watch.says("put\ta\t"), "first");
+}
+
+#[test]
 fn a_program_that_reads_too_slowly_catches_up_with_the_last_values() {
     let cluster = Cluster::with_ready_machines();
     cluster.succeeds(&[

@@ -40,8 +40,9 @@ impl MissedChanges {
             updates: BTreeMap::new(),
             read_index: 0,
         };
-        // At version 0, the program has no keys yet, so it needs no deletions.
-        let has_all_deletions = since == 0 || missed.add_deletions::<A>(session, options).await?;
+        // The first entry of a log is never a command. So up to version 1, the program has no keys yet, and needs no
+        // deletions.
+        let has_all_deletions = since <= 1 || missed.add_deletions::<A>(session, options).await?;
         match options.keys().reach {
             // If the single watched key has a value, forgotten deletions do not matter: that value replaces whatever
             // the program had.

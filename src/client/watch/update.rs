@@ -84,8 +84,9 @@ pub enum Interruption {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum ResetReason {
-    /// The watch is so far behind that the map no longer remembers all deletions that the watch has missed.
-    #[error("the map has forgotten what was deleted after version {version}")]
+    /// The watch is so far behind that the map no longer remembers all deletions that the watch has missed. Or the
+    /// watch starts before the map's first change, with which its record of deletions begins.
+    #[error("the map's record of deletions does not reach back to version {version}")]
     Forgotten {
         /// The last version that the watch knew.
         version: u64,

@@ -1,7 +1,8 @@
 //! Creates and writes the directories in which reports are saved. The directory of a run contains `run.json`, and a
 //! latency log for each kind of operation (`write.hlog`, `read.hlog`).
+//!
+//! A measurement may have taken hours, and cannot be repeated exactly. So no file is ever overwritten.
 
-use crate::console::Console;
 use crate::failure::{Exit, Failure};
 use crate::latency::interval_log::IntervalLog;
 use crate::options::Output;
@@ -15,6 +16,9 @@ use std::time::Duration;
 /// The directory below which reports are saved if `--out` is not given.
 const OUT_DEFAULT: &str = "loadgen-out";
 
+/// The files that the report of a run can consist of.
+const RUN_FILES: [&str; 3] = ["run.json", "write.hlog", "read.hlog"];
+
 /// A report directory that has been created.
 #[derive(Debug)]
 pub(crate) struct ReportDirectory(PathBuf);
@@ -23,8 +27,8 @@ impl ReportDirectory {
     /// Creates the directory for the report of a single run. Returns `None` if the output is JSON and `--out` is not
     /// given, because no report is saved in that case.
     ///
-    /// Call this before the run, so that an unusable directory is noticed early. An older report in the directory is
-    /// removed, because it could be mistaken for the new result if the run fails.
+    /// Call this before the run, so that an unusable directory is noticed early. Fails if the directory already
+    /// holds a report.
     pub(crate) fn for_one_run(out: Option<&Path>, output: Output) -> Result<Option<Self>, Failure> {
         let directory = match (out, output) {
             (Some(directory), _) => directory.to_owned(),
@@ -34,16 +38,10 @@ impl ReportDirectory {
                 return Self::create_unique(Path::new(OUT_DEFAULT), &name).map(Some);
             }
         };
-        if directory.join("run.json").exists() {
-            let path = directory.display();
-            Console::new(output)
-                .print_status(&format!("note    the report in {path}/ is replaced"));
+        for name in RUN_FILES {
+            require_absent(&directory.join(name))?;
         }
-        let directory = Self::create_at(directory)?;
-        for name in ["run.json", "write.hlog", "read.hlog"] {
-            directory.remove(name)?;
-        }
-        Ok(Some(directory))
+        Self::create_at(directory).map(Some)
     }
 
     /// Creates the directory for a series of runs. Fails if the directory `out` already contains files, because older
@@ -111,8 +109,6 @@ impl ReportDirectory {
         for (name, operation, log) in kinds {
             if operation.is_some() {
                 self.write_with(name, |out| log.write(started, out))?;
-            } else {
-                self.remove(name)?;
             }
         }
         Ok(())
@@ -121,6 +117,22 @@ impl ReportDirectory {
     /// Writes `text` and a newline to the file `name` in this directory.
     pub(crate) fn write(&self, name: &str, text: &str) -> Result<(), Failure> {
         self.write_with(name, |out| writeln!(out, "{text}"))
+    }
+
+    /// Writes several files like [`Self::write`], or none if one of them would replace a file. A file that already has
+    /// the right text is left alone, so that a page can be made again from the same runs.
+    pub(crate) fn write_all(&self, files: &[(String, String)]) -> Result<(), Failure> {
+        let is_written = |name: &str, text: &str| {
+            fs::read_to_string(self.0.join(name))
+                .is_ok_and(|it| it.strip_suffix('\n') == Some(text))
+        };
+        let missing = Vec::from_iter(files.iter().filter(|(name, text)| !is_written(name, text)));
+        for (name, _) in &missing {
+            require_absent(&self.0.join(name))?;
+        }
+        missing
+            .iter()
+            .try_for_each(|(name, text)| self.write(name, text))
     }
 
     /// Removes the named subdirectories, and then this directory if it is empty. If this directory was the last entry
@@ -134,18 +146,7 @@ impl ReportDirectory {
         }
     }
 
-    /// Removes a file of an earlier run if it exists, so that it is not mistaken for a part of this run.
-    fn remove(&self, name: &str) -> Result<(), Failure> {
-        let path = self.0.join(name);
-        match fs::remove_file(&path) {
-            Err(error) if error.kind() != ErrorKind::NotFound => {
-                Err(Failure::of_path("remove an older report", &path, &error))
-            }
-            Ok(()) | Err(_) => Ok(()),
-        }
-    }
-
-    /// Creates the file `name` in this directory, and lets `fill` write its content.
+    /// Creates the file `name` in this directory, and lets `fill` write its content. Fails if the file exists.
     fn write_with(
         &self,
         name: &str,
@@ -153,11 +154,23 @@ impl ReportDirectory {
     ) -> Result<(), Failure> {
         let path = self.0.join(name);
         let write = || {
-            let mut out = BufWriter::new(File::create(&path)?);
+            let mut out = BufWriter::new(File::create_new(&path)?);
             fill(&mut out)?;
             out.flush()
         };
         write().map_err(|error| Failure::of_path("keep the report", &path, &error))
+    }
+}
+
+/// Fails if the file `path` exists.
+fn require_absent(path: &Path) -> Result<(), Failure> {
+    match path.symlink_metadata() {
+        Ok(_) => Err(
+            Failure::new(Exit::Usage, "an earlier result would be overwritten")
+                .with("path", path.display())
+                .remedy("name a new place with --out, or remove the earlier result"),
+        ),
+        Err(_) => Ok(()),
     }
 }
 
@@ -201,28 +214,17 @@ mod tests {
         }
     }
 
-    /// The second run has no reads, so the first run's `read.hlog` must be removed.
+    /// Two runs that start together both find the directory empty.
     #[test]
-    fn a_new_report_removes_stale_latency_logs() {
+    fn a_report_does_not_replace_one_that_was_saved_during_its_run() {
         let parent = tempfile::tempdir().expect("a directory can be made");
         let directory = ReportDirectory(parent.path().to_owned());
-        let read = parent.path().join("read.hlog");
-        fs::write(&read, "old").expect("it can be written");
+        let other = parent.path().join("run.json");
+        fs::write(&other, "other").expect("it can be written");
         let report = crate::reports::report::tests::report();
         let kept = directory.save(&report, [&IntervalLog::default(); 2], Duration::ZERO);
-        assert_eq!(kept, Ok(()));
-        assert!(!read.exists() && parent.path().join("write.hlog").exists());
-    }
-
-    #[test]
-    fn a_run_that_fails_leaves_no_older_report() {
-        let parent = tempfile::tempdir().expect("a directory can be made");
-        let [report, other] = ["run.json", "notes.txt"].map(|name| parent.path().join(name));
-        for path in [&report, &other] {
-            fs::write(path, "old").expect("it can be written");
-        }
-        ReportDirectory::for_one_run(Some(parent.path()), Output::Table).expect("it is there");
-        assert!(!report.exists() && other.exists());
+        assert!(kept.is_err());
+        assert_eq!(fs::read(&other).expect("it is there"), b"other");
     }
 
     #[test]

@@ -39,7 +39,7 @@ struct Section<'a> {
 }
 
 /// Writes the page and its charts, and prints their paths. Writes nothing if a report or a needed latency log cannot be
-/// read.
+/// read, or if a file would be overwritten.
 pub(crate) fn execute(options: &Page) -> Result<(), Failure> {
     let path = options
         .out
@@ -94,10 +94,7 @@ pub(crate) fn write(
         }
     }
     files.push((format!("{stem}.md"), parts.join("\n\n")));
-    let out = ReportDirectory::create_at(parent.to_owned())?;
-    for (name, text) in &files {
-        out.write(name, text)?;
-    }
+    ReportDirectory::create_at(parent.to_owned())?.write_all(&files)?;
     Ok(files.iter().map(|(name, _)| parent.join(name)).collect())
 }
 

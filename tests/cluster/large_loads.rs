@@ -121,7 +121,7 @@ fn the_parts_of_a_load_add_up_and_only_their_sum_shows_a_lost_command() {
         ("merge p/1", "2/2"),
         ("merge p/1 p/2 p/1", "part 1/2 is repeated"),
         ("merge p/all", "not a part"),
-        ("merge p --out p/1", "directory of a part"),
+        ("merge p --out p/1", "would be overwritten"),
     ] {
         let said = desk.said(line, &[USAGE]);
         assert!(said.contains(words), "{words} in {said}");

@@ -183,6 +183,13 @@ fn a_sweep_tries_a_failed_rate_twice_and_its_page_has_pictures() {
     let picture = fs::read_to_string(desk.path(picture)).expect("it is there");
     assert!(picture.contains("--slo p99=1us"), "{picture}");
     assert!(desk.path("page-1-throughput.svg").exists(), "{page}");
+    desk.run("report k --out page.md", &[0]);
+    fs::write(desk.path("notes.md"), "mine").expect("it is ours");
+    assert!(
+        desk.said("report k --out notes.md", &[2])
+            .contains("would be overwritten")
+    );
+    assert!(!desk.path("notes-1-throughput.svg").exists());
 }
 
 #[test]

@@ -29,7 +29,6 @@ pub(crate) fn execute(options: &Merge) -> Result<(), Failure> {
     let set = PartSet::read(&options.directories)?;
     let parts = set.parts();
     let latencies = MergedLatencies::read(parts)?;
-    set.require_apart_from(options.out.as_deref())?;
     let out = ReportDirectory::for_one_run(options.out.as_deref(), options.output)?;
     let check = finish_check(parts);
     let record = MergeRecord {

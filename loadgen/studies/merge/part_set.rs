@@ -76,24 +76,6 @@ impl PartSet {
         &self.parts
     }
 
-    /// Fails if `out` is the directory of a part, whose report would be replaced.
-    pub(super) fn require_apart_from(&self, out: Option<&Path>) -> Result<(), Failure> {
-        let Some(out) = out.and_then(|it| it.canonicalize().ok()) else {
-            return Ok(());
-        };
-        match self
-            .parts
-            .iter()
-            .any(|it| it.directory.canonicalize().is_ok_and(|it| it == out))
-        {
-            true => Err(
-                Failure::new(Exit::Usage, "--out is the directory of a part")
-                    .with("path", out.display()),
-            ),
-            false => Ok(()),
-        }
-    }
-
     /// Returns whether the clocks differ so much that the parts have not measured the same period.
     pub(super) fn are_periods_apart(&self) -> bool {
         let limit_s = self.parts[0].report.workload.duration_s * CLOCK_DIFFERENCE_SHARE_MAX;

@@ -2,6 +2,7 @@
 //! latency logs.
 
 pub(crate) mod directory;
+pub(crate) mod markdown;
 pub(crate) mod parts;
 pub(crate) mod report;
 pub(crate) mod report_text;

@@ -14,6 +14,7 @@ use crate::failure::{Exit, Failure};
 use crate::options::{Compare, Output, Page};
 use crate::plan::condition::{Condition, Metric};
 use crate::reports::directory::ReportDirectory;
+use crate::reports::markdown;
 use crate::reports::report::PerSecond;
 use crate::reports::report_text::{count, header_line, percent, time, value};
 use crate::reports::saved_run::{SavedRun, read_json};
@@ -112,11 +113,14 @@ impl<'a> Section<'a> {
 
     /// Returns the Markdown text of the section, without the charts.
     fn paragraphs(&self) -> Vec<String> {
-        let mut parts = vec![format!("## {}", self.directory.display())];
+        let mut parts = vec![format!(
+            "## {}",
+            markdown::text(&self.directory.to_string_lossy())
+        )];
         parts.extend(
             self.scaling
                 .iter()
-                .map(|it| format!("**Scaling:** {}.", it.text())),
+                .map(|it| format!("**Scaling:** {}.", markdown::text(it.text()))),
         );
         // The steps of `scale` differ only in what follows from their shards, so the last step stands for all.
         let skipped = self.scaling.as_ref().map_or(0, |_| self.runs.len() - 1);
@@ -129,7 +133,7 @@ impl<'a> Section<'a> {
         parts.extend(
             self.sweep
                 .iter()
-                .map(|it| format!("**Knee:** {}.", it.text)),
+                .map(|it| format!("**Knee:** {}.", markdown::text(&it.text))),
         );
         parts.extend(self.comparison());
         parts.push(self.table());
@@ -158,7 +162,7 @@ impl<'a> Section<'a> {
             parts.extend(
                 run.faults
                     .iter()
-                    .map(|it| format!("Fault in {}: {it}.", self.name(run))),
+                    .map(|it| markdown::text(&format!("Fault in {}: {it}.", self.name(run)))),
             );
         }
         parts
@@ -172,7 +176,8 @@ impl<'a> Section<'a> {
         let sides = [base, new].map(|side| self.directory.join(side));
         let table = compare::table(&Compare::of(sides, Output::Table))?;
         Some(format!(
-            "The first side is `{base}` (base), the second `{new}` (new).\n\n```\n{table}\n```"
+            "The first side is `{base}` (base), the second `{new}` (new).\n\n{}",
+            markdown::block("", &table)
         ))
     }
 
@@ -189,7 +194,7 @@ impl<'a> Section<'a> {
             let name = self.name(run);
             let result = self.sweep.as_ref().and_then(|it| it.result_of(&name));
             let verdict = result.as_deref().unwrap_or(run.verdict_text());
-            let name = name.replace('|', "\\|");
+            let (name, verdict) = (markdown::text(&name), markdown::text(verdict));
             let offered = run.rate_per_s().map_or("closed".to_owned(), count);
             let busy = run.client_busy.map_or("-".to_owned(), percent);
             for (kind, of_kind) in run.operations.by_kind() {
@@ -207,9 +212,12 @@ impl<'a> Section<'a> {
     /// recorded these times.
     fn write_time_table(&self) -> Option<String> {
         let row = |run: &SavedRun| {
-            let (write, name) = (run.write_time.as_ref()?, self.name(run).replace('|', "\\|"));
+            let (write, name) = (run.write_time.as_ref()?, markdown::text(&self.name(run)));
             let cells = write.stages().map(|(_, us)| time(us)).join(" | ");
-            Some(format!("\n| {name} | {cells} | {} |", write.advice))
+            Some(format!(
+                "\n| {name} | {cells} | {} |",
+                markdown::text(&write.advice)
+            ))
         };
         let rows: String = self.runs.iter().filter_map(row).collect();
         let head = "The mean time of a write at its leader:\n\n\
@@ -403,18 +411,18 @@ fn describe_setup(run: &SavedRun) -> String {
     let settings: Vec<String> = settings
         .map(|(key, value)| (key, value.to_string()))
         .chain(run.node_settings.clone())
-        .map(|(key, value)| format!("`{key}={value}`"))
+        .map(|(key, value)| markdown::code(&format!("{key}={value}")))
         .collect();
     let command: Vec<String> = run.command.iter().map(|word| quoted(word)).collect();
-    let command = (!command.is_empty()).then(|| format!("```sh\n{}\n```\n\n", command.join(" ")));
+    let command = (!command.is_empty()).then(|| markdown::block("sh", &command.join(" ")) + "\n\n");
     format!(
         "{}* {}; {}\n* durable: {}{}\n* driver: {}\n* {}",
         command.unwrap_or_default(),
-        header_line(&run.margay, &host),
-        host.cpu,
-        run.durable.as_deref().unwrap_or("unknown"),
-        disk.unwrap_or_default(),
-        run.driver.as_deref().unwrap_or("unknown"),
+        markdown::text(&header_line(&run.margay, &host)),
+        markdown::text(&host.cpu),
+        markdown::text(run.durable.as_deref().unwrap_or("unknown")),
+        markdown::text(&disk.unwrap_or_default()),
+        markdown::text(run.driver.as_deref().unwrap_or("unknown")),
         settings.join(" ")
     )
 }
@@ -461,6 +469,26 @@ mod tests {
     #[test]
     fn any_name_can_be_linked() {
         assert_eq!(link_target("r (1)#x.svg"), "r%20%281%29%23x.svg");
+    }
+
+    #[test]
+    fn names_and_texts_of_a_run_stay_text() {
+        const MARKUP: &str = "<img src=x>\n\n![a](b)";
+        let mut run = SavedRun::of(&report());
+        run.directory = MARKUP.into();
+        (run.margay.version, run.host.cpu) = (MARKUP.to_owned(), MARKUP.to_owned());
+        (run.durable, run.driver) = (Some(MARKUP.to_owned()), Some(MARKUP.to_owned()));
+        let section = Section {
+            directory: Path::new(MARKUP),
+            runs: vec![run],
+            sweep: None,
+            scaling: None,
+        };
+        let text = section.paragraphs().concat();
+        assert!(
+            text.contains("&lt;img") && !text.contains("<img") && !text.contains("!["),
+            "{text}"
+        );
     }
 
     #[test]

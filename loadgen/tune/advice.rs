@@ -20,6 +20,7 @@ use crate::failure::{Exit, Failure};
 use crate::options::{Output, Tune};
 use crate::plan::condition::{Condition, Figure, Metric};
 use crate::reports::directory::ReportDirectory;
+use crate::reports::markdown;
 use crate::reports::report::SCHEMA;
 use crate::reports::report_text::figure;
 use crate::reports::saved_run::SavedRun;
@@ -73,11 +74,15 @@ impl<'a> Advice<'a> {
     ) -> Result<(), Failure> {
         let (text, json) = (self.text(), self.json().to_string());
         console.print_status(&format!("\n{text}"));
-        let mut opening = format!("# Tuning for {}\n\n```\n{text}\n```", self.goal.name());
+        let mut opening = format!(
+            "# Tuning for {}\n\n{}",
+            self.goal.name(),
+            markdown::block("", &text)
+        );
         if self.result.is_confirmed {
             let profile = self.profile(start);
             out.write(PROFILE, &profile)?;
-            opening += &format!("\n\n```toml\n{profile}\n```");
+            opening += &format!("\n\n{}", markdown::block("toml", &profile));
             console.print_status(&format!(
                 "use      margay run --profile {}",
                 out.path().join(PROFILE).display()

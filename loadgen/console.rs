@@ -51,7 +51,7 @@ impl Console {
     /// Prints status text, unless it is turned off. Write errors, such as a closed pipe, are ignored.
     pub(crate) fn print_status(self, line: &str) {
         if self.shows_status {
-            self.print(&format!("{line}\n"));
+            self.print(&format!("{}\n", printable(line, self.is_terminal)));
         }
     }
 
@@ -79,6 +79,7 @@ impl Console {
     /// Prints a result to standard output. A closed pipe is ignored, because its reader needs no more output. Any other
     /// write error, such as a full disk, is returned.
     pub(crate) fn print_result(self, text: &str) -> Result<(), Failure> {
+        let text = printable(text, stdout().is_terminal());
         match writeln!(stdout(), "{text}").and_then(|()| stdout().flush()) {
             Err(error) if error.kind() != ErrorKind::BrokenPipe => {
                 Err(Failure::of_io("print the result", &error))
@@ -90,5 +91,27 @@ impl Console {
 
 /// Prints a failure to standard error.
 pub(crate) fn print_failure(failure: &Failure) {
-    let _ = writeln!(stderr(), "{failure}");
+    let text = printable(&failure.to_string(), stderr().is_terminal());
+    let _ = writeln!(stderr(), "{text}");
+}
+
+/// Escapes the control characters other than newlines if `text` goes to a terminal, because it can contain strings
+/// from a saved report. The escapes are those of JSON, so JSON keeps its meaning.
+fn printable(text: &str, is_terminal: bool) -> String {
+    let escape = |it: char| match is_terminal && it.is_control() && it != '\n' {
+        true => format!("\\u{:04x}", u32::from(it)),
+        false => it.to_string(),
+    };
+    text.chars().map(escape).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::printable;
+
+    #[test]
+    fn only_a_terminal_gets_escapes() {
+        assert_eq!(printable("a\x1b\u{9b}\n", true), "a\\u001b\\u009b\n");
+        assert_eq!(printable("a\x1b", false), "a\x1b");
+    }
 }

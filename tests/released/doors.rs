@@ -151,8 +151,9 @@ pub(crate) fn demand_backup(folder: &Path) {
     let mut cluster = Cluster::existing(&[], 1);
     let node = cluster.add_node(today);
     cluster.succeeds(today, &["bootstrap", "--name", "new", "--nodes", &node]);
-    for words in [["backup", "verify", "-"], ["restore", "--from", "-"]] {
-        let mut command = today.margay(&words);
+    let restore = ["restore", "--from", "-", "--above", "0"];
+    for words in [&["backup", "verify", "-"][..], &restore] {
+        let mut command = today.margay(words);
         command.args(["-e", &node, "--timeout", "30s"]);
         command.stdin(File::open(folder.join("doors.tar")).unwrap());
         demand_done(&words.join(" "), &command.output().unwrap());

@@ -197,7 +197,13 @@ impl Grown {
         packed::unpack(&self.backup, cluster.directory());
         let from = cluster.directory().join(BACKUP);
         cluster.succeeds(version, &["backup", "verify", text(&from)]);
-        cluster.succeeds(version, &["restore", "--from", text(&from)]);
+        let mut restore = vec!["restore", "--from", text(&from), "--above", "0"];
+        // The backups of 0.1.0 are not of one moment.
+        let manifest = std::fs::read_to_string(from.join("manifest.json")).unwrap();
+        if !manifest.contains(r#""one_moment": true"#) {
+            restore.push("--any-moment");
+        }
+        cluster.succeeds(version, &restore);
         cluster.demand_health(version);
         demand_state(&client_of(&cluster), None);
     }

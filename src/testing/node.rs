@@ -4,6 +4,7 @@
 use super::port::Port;
 use super::process::{self, POLL_INTERVAL, Process, WAIT_TIMEOUT};
 use super::program::Program;
+use core::net::SocketAddr;
 use margay_client::operator::{self, Deadline};
 use margay_node::config::CERTIFICATE_FILES;
 use margay_types::{GroupId, NodeId};
@@ -12,7 +13,6 @@ use rustix::process::{Signal, getpid};
 use std::ffi::{OsStr, OsString};
 use std::fs;
 use std::io::ErrorKind;
-use std::net::SocketAddr;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Stdio};

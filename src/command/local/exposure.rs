@@ -26,7 +26,7 @@ pub(crate) fn require_protected(config: &Config) -> Result<(), Failure> {
         .with("setting", setting)
         .with("reason", format!("other hosts can reach {address}, and the node has no certificates"))
         .remedy("for a new cluster, make certificates with `margay certs init DIR --cluster NAME --nodes HOST,..`,")
-        .remedy(format!("and pipe DIR/HOST.crt, DIR/HOST.key and DIR/ca.crt into `margay certs install --data {data}`;"))
+        .remedy(format!("and pipe HOST.crt, HOST.key and ca.crt of DIR into `margay certs install --data {data}`;"))
         .remedy(format!("on a single host, set `{setting}` to 127.0.0.1:{};", address.port()))
         .remedy("for a cluster that runs without TLS, let everybody in with --set security.mode=off"))
 }

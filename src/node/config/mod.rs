@@ -49,11 +49,9 @@ pub use io::{DirectIo, Driver};
 pub use layers::{Layers, ProfileOverride};
 pub use problem::{Problem, Problems, Subject};
 pub use profile::Profile;
-pub use security::{
-    CERTIFICATE_FILES, DEFAULT_ADMINISTRATOR, HttpTls, SecurityConfig, SecurityMode,
-};
+pub use security::{CERTIFICATE_FILES, HttpTls, SecurityConfig, SecurityMode};
 pub use services::{FoundingConfig, ProxyConfig, ServicesConfig};
-pub use setting::{Range, Restart, SETTINGS, Setting};
+pub use setting::{DEFAULT_ADMINISTRATOR, Range, Restart, SETTINGS, Setting};
 pub use source::Source;
 
 use core::net::SocketAddr;

@@ -15,9 +15,6 @@ use std::path::{Path, PathBuf};
 /// names another one.
 pub const CERTIFICATE_FILES: [&str; 3] = ["ca.crt", "node.crt", "node.key"];
 
-/// The default of `security.admin`.
-pub const DEFAULT_ADMINISTRATOR: &str = "root";
-
 /// The value of the setting `security.mode`.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum ModeSetting {

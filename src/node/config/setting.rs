@@ -4,7 +4,6 @@
 //! The descriptions are shown to operators, and use the terms of the manual. A *shard* is one of the node's per-core
 //! threads. The *door* is the proxy for etcd's API. To *found* a cluster is to create it.
 
-use super::security::DEFAULT_ADMINISTRATOR;
 use std::fmt;
 
 /// The units of sizes, largest first.
@@ -333,6 +332,9 @@ pub(super) const SECURITY_KEY: Setting = Setting {
                   in the data directory",
     restart: Restart::Needed,
 };
+
+/// The default of `security.admin`.
+pub const DEFAULT_ADMINISTRATOR: &str = "root";
 
 pub(super) const SECURITY_ADMIN: Setting = Setting {
     key: "security.admin",

@@ -200,7 +200,7 @@ impl Replica {
     }
 
     /// Returns the ticks until the election timeout expires. Returns 1 if this replica is the only voter and can start
-    /// a campaign, because it need not wait for the timeout. A listening sole voter is also due when it stops listening.
+    /// a campaign, because it need not wait for the timeout. A listening sole voter is also due when that period ends.
     fn election_due_ticks(&self) -> u32 {
         let waits_for_own_vote = matches!(self.role, RoleState::Candidate(_));
         if self.is_sole_voter() && !waits_for_own_vote && self.can_campaign() {

@@ -1,9 +1,9 @@
 //! Tells which operations of `kv` go round the store's users.
 //!
-//! The machine believes an operation that names `Caller::Owner` or `Caller::User`. If every client with the role `write`
-//! could send one, a user who is confined to some keys at an etcd proxy could reach all keys by connecting to a node.
-//! So while users are enabled, such operations need the role `admin` on the keyspace. Nodes and gateways check that
-//! before they accept a request, so the effect of a log entry does not depend on it.
+//! The machine believes an operation that names `Caller::Owner` or `Caller::User`. If every client with the role
+//! `write` could send one, a user who is confined to some keys at an etcd proxy could reach all keys by connecting to a
+//! node. So while users are enabled, such operations need the role `admin` on the keyspace. Nodes and gateways check
+//! that before they accept a request, so the effect of a log entry does not depend on it.
 
 use super::auth::{As, Caller, Manage};
 use super::commands::{PutAs, RenewAs};

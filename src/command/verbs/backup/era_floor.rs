@@ -69,7 +69,8 @@ impl Hour {
         );
         if Self::current() <= self {
             console.warn(&format!(
-                "--above now waits until {end}, because all restores of one hour would get the same numbers;\n{shortcut}"
+                "--above now waits until {end}, because all restores of one hour would get the same numbers;\n\
+                 {shortcut}"
             ));
         }
         pacer.begin_task(format!("waiting until {end}"), 0);

@@ -50,10 +50,23 @@ impl Loss {
         };
         match self {
             Self::MissingWrites(count) => format!("{}, as after a kill", ahead(count)),
-            Self::DoubtfulWrites(count) => format!("{}, which is a loss if the member was killed", ahead(count)),
-            Self::NoLog => "member/wal is not beside the file, which lacks the last writes if the member was killed".to_owned(),
-            Self::V2Keys => "clients of this etcd have used API version 2, whose keys are not imported".to_owned(),
-            Self::Corrupt => "this etcd had the alarm CORRUPT: its members differ, and this one may be the wrong one".to_owned(),
+            Self::DoubtfulWrites(count) => {
+                format!("{}, which is a loss if the member was killed", ahead(count))
+            }
+            Self::NoLog => {
+                "member/wal is not beside the file, which lacks the last writes if the member was \
+                            killed"
+                    .to_owned()
+            }
+            Self::V2Keys => {
+                "clients of this etcd have used API version 2, whose keys are not imported"
+                    .to_owned()
+            }
+            Self::Corrupt => {
+                "this etcd had the alarm CORRUPT: its members differ, and this one may be the \
+                              wrong one"
+                    .to_owned()
+            }
         }
     }
 

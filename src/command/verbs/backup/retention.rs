@@ -38,8 +38,8 @@ pub(super) fn remove_leftovers(console: &Console, folder: &Path) {
 /// Deletes old backups so that `count` good ones remain, including `newest`. Returns the paths of the deleted backups.
 ///
 /// A backup is *good* if it is finished, matches its hashes, and has no defect (see `defect_of`). Only backups older
-/// than the retained good ones are deleted. Even then, the newest good backup of one moment stays, and so does a stopped
-/// node's backup that has a group that the newer backups lack.
+/// than the retained good ones are deleted. Even then, the newest good backup of one moment stays, and so does a
+/// stopped node's backup that has a group that the newer backups lack.
 ///
 /// Deletes nothing if `newest` itself has a defect. Backups that `validate_older` rejects are neither counted nor
 /// deleted.

@@ -93,7 +93,8 @@ struct CertificateOptions {
     hosts: Vec<String>,
 
     /// How long it is valid
-    #[arg(long, value_name = "N", default_value_t = CERTIFICATE_DAYS, value_parser = value_parser!(u16).range(1..))]
+    #[arg(long, value_name = "N", default_value_t = CERTIFICATE_DAYS)]
+    #[arg(value_parser = value_parser!(u16).range(1..))]
     days: u16,
 
     /// Replace files of this name

@@ -29,9 +29,9 @@ const ACKNOWLEDGE_INTERVAL: Duration = Duration::from_secs(1);
 #[command(after_help = "\
 One item goes to a pipe or a file as it is. On a terminal or with --count, each item is a line with
 escapes, which --escaped reads back.
-An item is acknowledged once it is written to a file or a terminal, or read from a pipe. If the reader
-closes the pipe first, the item returns. Use `work` to acknowledge an item only after it is processed.
-Without any item, the exit code is 10.")]
+An item is acknowledged once it is written to a file or a terminal, or read from a pipe. If the
+reader closes the pipe first, the item returns. Use `work` to acknowledge an item only after it is
+processed. Without any item, the exit code is 10.")]
 pub(super) struct Take {
     /// The queue
     #[arg(value_parser = parse_queue_name)]

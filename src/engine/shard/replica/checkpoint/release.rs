@@ -117,8 +117,9 @@ pub(crate) fn flag_groups_for_checkpoint<S: Environment>(
 
 /// Returns the groups whose large checkpoints hold mostly deleted data, and whose next checkpoints fit into the log.
 ///
-/// `segment_holders` misses such a group while its deletions are all in the current segment. On a full disk that segment
-/// fills very slowly, because ordinary commands are refused. So the disk would stay full although its data is gone.
+/// `segment_holders` misses such a group while its deletions are all in the current segment. On a full disk that
+/// segment fills very slowly, because ordinary commands are refused. So the disk would stay full although its data is
+/// gone.
 fn shrunken_groups<S: Environment>(groups: &Groups, context: &ShardContext<S>) -> Vec<GroupId> {
     let log = &context.log;
     let shrunken = groups.values().filter(|it| {

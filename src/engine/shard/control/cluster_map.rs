@@ -4,7 +4,7 @@
 //! leaders. Those are gathered from all shards of this node, each of which knows the leaders of its own replicas.
 
 use crate::limits::NOT_READY_RETRY_MS;
-use crate::shard::control::SystemGroup;
+use crate::shard::control::{NOT_READY, SystemGroup};
 use crate::shard::parts::requests::requester::{Freshness, Purpose};
 use crate::shard::parts::{Environment, Outbox, Requester};
 use crate::shard::replica::{Groups, ShardContext};
@@ -23,6 +23,9 @@ const MAP_REUSE_TICKS: u64 = 10;
 ///
 /// The local replica of group 0 first tries to catch up with its leader, which *confirms* that its state is current. If
 /// that fails, the map is built from the local state anyway, and is marked as unconfirmed.
+///
+/// A sole voter that listens after a restart refuses instead. It has not yet applied the end of its log, so its map
+/// could lack keyspaces that exist.
 pub(crate) fn begin_map_request<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     to: Requester,
@@ -30,6 +33,9 @@ pub(crate) fn begin_map_request<S: Environment>(
 ) -> Result<(), Refusal> {
     let purpose = Purpose::Map(fields, Freshness::Unconfirmed);
     let (group, context) = system.advance_and_get()?;
+    if group.replica.is_listening() {
+        return Err(NOT_READY);
+    }
     group.on_map_request(context, Requester { purpose, ..to });
     Ok(())
 }

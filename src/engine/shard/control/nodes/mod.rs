@@ -126,6 +126,11 @@ impl<D: Disk> NodeTableCopy<D> {
         !self.is_dirty && self.files.is_some()
     }
 
+    /// Returns whether a write of the files is in progress.
+    pub(crate) fn is_being_written(&self) -> bool {
+        self.files.is_none()
+    }
+
     /// Adopts the table of the local replica of group 0, if it is newer than the copy or belongs to another fork.
     /// Called after that replica has applied entries. `promised` is passed on to `adopt_table`.
     pub(crate) fn learn_table<S: Environment<Disk = D>>(

@@ -21,9 +21,9 @@ use crate::shard::turn::health;
 use crate::shard::turn::shard::Shard;
 use margay_types::{ClusterId, ShardId};
 use margay_wire::admin::{
-    Chain, ChainLink, MapFields, NodeInfo, NodeReplace, NodeReplaced, OperatorRequest as Operation,
-    RecoveryAnswer, RecoveryRestart, RecoveryStep, ReplicaRecovered, Request, ServiceState,
-    UpgradeRequest, write_answer,
+    Chain, ChainLink, MapFields, NodeChange, NodeChangeRequest, NodeInfo, NodeReplace,
+    NodeReplaced, OperatorRequest as Operation, RecoveryAnswer, RecoveryRestart, RecoveryStep,
+    ReplicaRecovered, Request, ServiceState, UpgradeRequest, write_answer,
 };
 use margay_wire::client::ResponseHead;
 use margay_wire::refusal::Refusal;
@@ -102,7 +102,13 @@ impl<S: Environment> Shard<S> {
                 Ok(nodes.known_nodes(system, manifest, repairs, &self.leaving))
             }),
             Operation::NodeChange(request) => respond(to, request, |it| {
-                nodes::change_nodes(system, changes, manifest, it)
+                // A merge ends a forced recovery. If this node then restarted with its old table, operators could not
+                // tell its history from the abandoned one.
+                let is_merge = matches!(it, NodeChangeRequest::Make(NodeChange::Merge { .. }));
+                match is_merge && nodes.is_being_written() {
+                    true => Err(NOT_READY),
+                    false => nodes::change_nodes(system, changes, manifest, it),
+                }
             }),
             Operation::AddressesSet(request) => respond(to, request, |it| {
                 nodes.set_addresses(system, manifest, repairs, it)

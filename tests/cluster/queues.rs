@@ -9,6 +9,8 @@ use rustix::process::{Pid, Signal, kill_process};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::Read;
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::process::Stdio;
 use std::sync::Mutex;
@@ -85,7 +87,13 @@ fn the_shell_pushes_takes_and_removes_items_within_the_limits_and_across_a_resta
     }
     let taken = shell(&cluster, "take jobs -o json", 0);
     assert!(taken.contains(r#""tries":1,"item":"1234""#), "{taken}");
-    assert_eq!(shell(&cluster, "take jobs --count 9", 0), "a\\nb\nc\n");
+    assert!(shell(&cluster, "take jobs --count 9", 5).contains("--escaped"));
+    assert_eq!(
+        shell(&cluster, "take jobs --count 9 --escaped", 0),
+        "a\\nb\nc\n"
+    );
+    shell(&cluster, "push jobs a\\n\t", 0);
+    assert_eq!(shell(&cluster, "take jobs --count 9", 0), "a\\n\t\n");
 
     assert!(
         shell(&cluster, "list -o json", 0).contains(r#""name":"jobs","waiting":0,"delayed":1"#)
@@ -134,6 +142,37 @@ fn items_that_the_reader_of_a_pipe_has_not_read_stay_in_the_queue() {
 
     assert_eq!(take("3s").wait().unwrap().code(), Some(6));
     assert_eq!(shell(&cluster, "take jobs --count 9", 0), "b\nc\nd\n");
+}
+
+#[test]
+fn an_item_that_the_reader_of_a_socket_has_not_read_stays_in_the_queue() {
+    let cluster = start(&["tries_max=1"]);
+    shell(&cluster, "push jobs a b", 0);
+    let (mut reader, output) = UnixStream::pair().unwrap();
+    let mut take = margay(&["-e", &cluster.endpoints()[0], "--timeout", "30s"]);
+    take.args(["queue", "take", "jobs", "--count", "2"]);
+    let mut take = take.stdout(OwnedFd::from(output)).spawn().unwrap();
+    reader.read_exact(&mut [0; 2]).unwrap();
+    eventually("the second item", || match ioctl_fionread(&reader) {
+        Ok(2) => Ok(()),
+        other => Err(other),
+    });
+    drop(reader);
+    assert!(!take.wait().unwrap().success());
+    assert_eq!(shell(&cluster, "take jobs --count 9", 0), "b\n");
+}
+
+/// The signal ends the script's work, and its trap makes it exit with 0.
+#[test]
+fn the_item_of_a_job_that_its_worker_has_interrupted_returns() {
+    let cluster = start(&["tries_max=1"]);
+    shell(&cluster, "push jobs a", 0);
+    let script = "trap : TERM; (echo ready; exec sleep 60); true";
+    let mut worker = work(&cluster, &[], script);
+    worker.says("ready");
+    worker.signal(Signal::TERM);
+    worker.demand_exit(0);
+    assert_eq!(counts(&jobs(&cluster)), [1, 0, 0]);
 }
 
 #[test]

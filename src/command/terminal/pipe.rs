@@ -2,10 +2,14 @@
 //!
 //! A write to a pipe succeeds as soon as the kernel has buffered the bytes. If the reader exits without reading them,
 //! the writer gets no error. So a subcommand that must not lose its output checks that the pipe has become empty.
+//!
+//! A socket counts as a pipe here, because Node.js and ksh connect their children's output to one.
 
+use margay_node::runtime::undelivered_bytes;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::{FileType, fstat};
 use rustix::io::ioctl_fionread;
+use rustix::net::sockopt::socket_error;
 use rustix::stdio::stdout;
 
 /// The state of the bytes that were written to standard output.
@@ -21,11 +25,25 @@ pub(crate) enum Delivery {
 
 impl Delivery {
     pub(crate) fn of_output() -> Self {
-        let is_pipe =
-            fstat(stdout()).is_ok_and(|it| FileType::from_raw_mode(it.st_mode) == FileType::Fifo);
-        if !is_pipe {
-            return Self::Done;
+        match fstat(stdout()).map(|it| FileType::from_raw_mode(it.st_mode)) {
+            Ok(FileType::Fifo) => Self::of_pipe(),
+            Ok(FileType::Socket) => Self::of_socket(),
+            Ok(_) | Err(_) => Self::Done,
         }
+    }
+
+    fn of_socket() -> Self {
+        // If the reader closes with unread bytes, the kernel records an error and then discards them. So look for the
+        // error last.
+        let is_empty = undelivered_bytes(stdout()) == Ok(0);
+        match (socket_error(stdout()), is_empty) {
+            (Ok(Ok(())), true) => Self::Done,
+            (Ok(Ok(())), false) => Self::Unread,
+            (Ok(Err(_)) | Err(_), _) => Self::Abandoned,
+        }
+    }
+
+    fn of_pipe() -> Self {
         // Check for a reader first. In the other order, a reader that reads everything and exits between the two
         // checks would seem to have left bytes behind.
         match (has_reader(), ioctl_fionread(stdout()) == Ok(0)) {

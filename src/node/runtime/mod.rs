@@ -52,3 +52,4 @@ pub use kernel::listener::{is_address_in_use, listen};
 pub use loop_counters::LoopCounters;
 pub use security::Security;
 pub use sockets::outbox::RingOutbox;
+pub use sockets::tcp_state::undelivered_bytes;

@@ -1,7 +1,8 @@
 //! Determines how the *job* of a queue item (the command and its descendants) has ended.
 //!
-//! The command's exit status alone does not say whether the item is done. The command may exit with 0 and leave the
-//! work to a child, which a signal then ends. Such an item must return to the queue.
+//! The command's exit status alone does not say whether the item is done. The command may exit with 0 although a
+//! signal has ended the child that did the work, as a shell script with a `trap` for its clean-up does. Such an item
+//! must return to the queue.
 
 use super::super::lock::job::{GRACE, Job};
 use margay_client::operator::Deadline;
@@ -16,7 +17,7 @@ pub(super) enum JobOutcome {
     Killed(String),
     /// The command was not started, for example because a signal arrived or the lease ended first.
     NotStarted,
-    /// The worker is stopping, and has cut short the work of the command's descendants.
+    /// The worker is stopping, and may have cut the job's work short.
     Interrupted,
     /// The item must run alone, but other workers are busy.
     Postponed,
@@ -26,16 +27,17 @@ pub(super) enum JobOutcome {
 #[derive(Default)]
 pub(super) struct JobStop {
     is_signalled: bool,
-    /// Whether the first signal came after the command had ended, so that its exit status says nothing about the work.
-    is_late: bool,
+    /// Whether the job was signalled in such a way that the command's exit status says nothing about the work.
+    is_cut_short: bool,
     /// The end of the `GRACE` period, which begins once the command has ended and the job was asked to end.
     grace_deadline: Option<Deadline>,
 }
 
 impl JobStop {
-    /// Records that a signal has asked the job to end.
-    pub(super) fn on_signal(&mut self, has_command_ended: bool) {
-        self.is_late |= has_command_ended && !self.is_signalled;
+    /// Records that a signal has asked the job to end. `is_up_to_command` says that only the running command got it,
+    /// which then decides whether to finish its work.
+    pub(super) fn on_signal(&mut self, is_up_to_command: bool) {
+        self.is_cut_short |= !is_up_to_command && !self.is_signalled;
         self.is_signalled = true;
     }
 
@@ -47,7 +49,7 @@ impl JobStop {
         status: ExitStatus,
     ) -> Option<JobOutcome> {
         if !job.has_leftovers(self.is_signalled) {
-            return Some(match self.is_late {
+            return Some(match self.is_cut_short {
                 true => JobOutcome::Interrupted,
                 false => JobOutcome::Completed(status),
             });

@@ -6,7 +6,9 @@
 
 use super::context::{Context, parse_queue_name};
 use super::lease::Lease;
-use crate::terminal::{ByteFormat, Delivery, Envelope, Outcome, Output, argument_value, json_line};
+use crate::terminal::{
+    ByteFormat, Delivery, Envelope, Outcome, Output, argument_value, json_line, refused,
+};
 use clap::{Args, value_parser};
 use margay_client::operator::Deadline;
 use margay_engine::codes::{Code, Exit, Failure};
@@ -27,11 +29,11 @@ const ACKNOWLEDGE_INTERVAL: Duration = Duration::from_secs(1);
 /// Print the next item, and acknowledge it
 #[derive(Args, Debug)]
 #[command(after_help = "\
-One item goes to a pipe or a file as it is. On a terminal or with --count, each item is a line with
-escapes, which --escaped reads back.
-An item is acknowledged once it is written to a file or a terminal, or read from a pipe. If the
-reader closes the pipe first, the item returns. Use `work` to acknowledge an item only after it is
-processed. Without any item, the exit code is 10.")]
+Items go to a pipe or a file as they are, and with --count each is followed by a newline. On a
+terminal or with --escaped, each item is a line with escapes, which `push --escaped` reads back.
+An item is acknowledged once it is written to a file or a terminal, or read from a pipe or a socket.
+If the reader closes that first, the item returns. Use `work` to acknowledge an item only after it
+is processed. Without any item, the exit code is 10.")]
 pub(super) struct Take {
     /// The queue
     #[arg(value_parser = parse_queue_name)]
@@ -178,8 +180,16 @@ impl Take {
                 };
                 (json_line(&Envelope::new(report)) + "\n").into_bytes()
             }
-            (Output::Table, Some(_)) => (self.byte_format.line(&item.bytes) + "\n").into_bytes(),
-            (Output::Table, None) => self
+            (Output::Table, Some(_)) if !stdout().is_terminal() => {
+                let mut line = self.byte_format.output_bytes(&item.bytes, false);
+                if line.contains(&b'\n') {
+                    return Err(refused::because(format!("item {} has several lines", item.id))
+                        .remedy("it stays in the queue: take it with --escaped or -o json, or without --count"));
+                }
+                line.push(b'\n');
+                line
+            }
+            (Output::Table, _) => self
                 .byte_format
                 .output_bytes(&item.bytes, stdout().is_terminal()),
         };

@@ -59,9 +59,9 @@ Once the command and all that it has started have ended, the item is acknowledge
 exited with 0, and given back otherwise. The command gets MARGAY_QUEUE, MARGAY_ITEM (the id),
 MARGAY_ITEM_KEY (which never repeats), MARGAY_TRIES and MARGAY_FENCE. It is killed before its item
 can return: if the cluster confirms nothing for five sixths of --lease, or for 4.1 seconds if that
-is shorter. SIGTERM and Ctrl-C end the work. By --on-stop, the signal goes to all that the command
-has started, to the command alone, or to nobody: the command then finishes its item, unless a second
-signal comes.
+is shorter. SIGTERM and Ctrl-C end the work. By default, the signal goes to all that the command has
+started, and the item returns. With --on-stop, it goes to the command alone, whose exit code then
+counts, or to nobody: the command then finishes its item, unless a second signal comes.
 
 Exit codes: 0 when it is told to stop, or after --count or --wait; 126 or 127 if the command cannot
 be started.")]
@@ -380,7 +380,7 @@ impl Worker<'_> {
             }
             job.allow(lease.safe_until_ns());
             if job.stage() != Stage::NotStarted && self.forward_signals(&mut job) {
-                stop.on_signal(had_ended);
+                stop.on_signal(!had_ended && self.work.on_stop == OnStop::SignalCommand);
             }
             // The exit status cannot be trusted if the guard's deadline passed first. A command may exit with 0
             // although the guard has killed some of its descendants.

@@ -1,12 +1,14 @@
-//! Reads `TCP_INFO`, to find out whether a connection has ended, and why it timed out.
+//! Reads `TCP_INFO`, to find out whether a connection has ended, and why it timed out. Also reads how much of a
+//! socket's output has not arrived.
 //!
 //! A connection times out if the remote host is gone, or if the remote process does not read. The kernel reports
 //! `ETIMEDOUT` in both cases. The time of the last acknowledgement tells them apart, because a live host still
 //! acknowledges TCP probes.
 
 use margay_wire::vanishing::{KEEPALIVE_IDLE, UNACKNOWLEDGED_MAX};
+use rustix::ioctl::{Getter, Opcode, ioctl};
 use std::mem::MaybeUninit;
-use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::fd::{AsRawFd, BorrowedFd, OwnedFd};
 use std::time::Duration;
 
 /// The age below which an acknowledgement counts as recent.
@@ -36,6 +38,17 @@ pub(crate) fn is_host_alive(socket: &OwnedFd) -> bool {
 /// other side has only stopped sending, because it may still read.
 pub(crate) fn has_ended(socket: &OwnedFd) -> bool {
     tcp_info(socket).is_none_or(|tcp_info| tcp_info.tcpi_state == TCP_CLOSE)
+}
+
+/// Returns the size of a socket's send queue. It is 0 once the other side of a Unix socket has read everything, or the
+/// remote host of a TCP connection has acknowledged everything.
+///
+/// # Errors
+/// Fails if the descriptor has no such queue.
+pub fn undelivered_bytes(socket: BorrowedFd<'_>) -> rustix::io::Result<i32> {
+    const SIOCOUTQ: Opcode = 0x5411;
+    // SAFETY: for this request, the kernel writes one `int`.
+    unsafe { ioctl(socket, Getter::<SIOCOUTQ, libc::c_int>::new()) }
 }
 
 fn tcp_info(socket: &OwnedFd) -> Option<libc::tcp_info> {

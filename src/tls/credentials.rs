@@ -147,6 +147,13 @@ impl Credentials {
         &self.authorities
     }
 
+    /// Returns whether these credentials and `other` trust a common authority.
+    #[must_use]
+    pub fn shares_authority_with(&self, other: &Self) -> bool {
+        let mut own = self.authorities.iter();
+        own.any(|it| other.authorities.contains(it))
+    }
+
     /// Returns the certificate that expires first, among this side's own certificate and its issuers.
     ///
     /// The search goes up one issuer for each certificate in the certificate file. For example, if that file holds only

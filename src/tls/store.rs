@@ -5,7 +5,7 @@ use crate::certificate::Certificate;
 use crate::credentials::{Credentials, Usage};
 use crate::files::{Contents, FileError, Files};
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
 /// The outcome of an attempt to reload the credentials.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,6 +32,8 @@ pub struct Store {
     state: Mutex<(Arc<Credentials>, Option<FileError>)>,
     /// The addresses at which others reach this process. A renewed certificate must stay valid for their hosts.
     addresses: Mutex<Vec<String>>,
+    /// The credentials for the cluster, if a reload must not add one of their authorities.
+    kept_apart: OnceLock<Arc<Self>>,
 }
 
 struct FileState {
@@ -66,6 +68,7 @@ impl Store {
             file_state: Mutex::new(FileState { in_use, last_read }),
             state: Mutex::new((Arc::new(credentials), None)),
             addresses: Mutex::default(),
+            kept_apart: OnceLock::new(),
         })
     }
 
@@ -88,6 +91,12 @@ impl Store {
     /// certificate is valid for it and the new certificate is not.
     pub fn keep_hosts_of(&self, addresses: Vec<String>) {
         *lock(&self.addresses) = addresses;
+    }
+
+    /// Makes reloads refuse files that trust an authority of `cluster`. A proxy that does not check its callers' roles
+    /// needs this, because every certificate of the cluster would otherwise get all rights of the proxy.
+    pub fn keep_apart_from(&self, cluster: Arc<Self>) {
+        self.kept_apart.get_or_init(|| cluster);
     }
 
     /// Returns the error with which a reload has refused the files. Returns `None` if no reload has refused them, or if
@@ -141,7 +150,8 @@ impl Store {
         let mut new = Credentials::new(&self.files, contents, self.usage)?;
         let [old_cluster, new_cluster] =
             [&*old, &new].map(|it| it.certificate().cluster().unwrap_or_default());
-        if self.usage == Usage::Node && old_cluster != new_cluster {
+        // A node's proxies use its certificate too, and must refuse what the node refuses.
+        if !old_cluster.is_empty() && old_cluster != new_cluster {
             let reason =
                 format!("the certificate is for cluster {new_cluster}, not for {old_cluster}");
             return Err(FileError::new(&self.files.certificate, reason));
@@ -151,6 +161,13 @@ impl Store {
                 &self.files.certificate,
                 format!("the certificate {regression}"),
             ));
+        }
+        if let Some((cluster, path)) = self.kept_apart.get().zip(self.files.authorities.as_ref())
+            && new.shares_authority_with(&cluster.current())
+        {
+            let reason =
+                "it now has the cluster's authority: restart this process, so that it checks roles";
+            return Err(FileError::new(path, reason));
         }
         let mut before = old.authorities().iter();
         new.epoch = old.epoch + u64::from(before.any(|it| !new.authorities().contains(it)));

@@ -47,7 +47,7 @@ pub(crate) struct Admission {
     #[arg(long, requires = "cert_file")]
     pub(crate) open_probes: bool,
 
-    /// Listen beyond loopback, though clients need no certificate
+    /// Let in whoever reaches the port, without a certificate
     #[arg(long)]
     pub(crate) insecure: bool,
 
@@ -80,6 +80,25 @@ impl Admission {
             )
             .remedy("listen on 127.0.0.1, or add --cert-file, --key-file and --trusted-ca-file,")
             .remedy("or add --insecure if you trust the whole network"))
+    }
+
+    /// Checks that the door does not lend its certificate for the cluster to callers that have none. Even on loopback,
+    /// every user of the host would otherwise get round the cluster's TLS. `has_certificate` says whether the door has
+    /// one for the cluster.
+    ///
+    /// # Errors
+    /// Returns `DoorExposed`, unless `--insecure` is given.
+    pub(crate) fn require_known_callers(&self, has_certificate: bool) -> Result<(), Failure> {
+        if self.insecure || self.trusted_ca_file.is_some() || !has_certificate {
+            return Ok(());
+        }
+        Err(Failure::new(Code::DoorExposed)
+            .with(
+                "reason",
+                "callers without a certificate would get the rights that the door has in the cluster",
+            )
+            .remedy("add --cert-file, --key-file and --trusted-ca-file,")
+            .remedy("or add --insecure if you trust all users of this host"))
     }
 
     /// Returns the names in the `Host` header for which the door serves requests.
@@ -137,6 +156,10 @@ impl Admission {
         let store = self.certificates()?;
         if let Some(store) = &store {
             store.keep_hosts_of(addresses);
+            if let Some(cluster) = tls::default_store().filter(|_| !self.checks_roles(Some(store)))
+            {
+                store.keep_apart_from(cluster);
+            }
         }
         let stores: Vec<Arc<Store>> = store.iter().cloned().chain(tls::default_store()).collect();
         if !stores.is_empty() {
@@ -152,9 +175,7 @@ impl Admission {
     /// refuse would get all rights of the door.
     pub(crate) fn checks_roles(&self, callers: Option<&Arc<Store>>) -> bool {
         let shares_authority = |(callers, cluster): (&Arc<Store>, Arc<Store>)| {
-            let (callers, cluster) = (callers.current(), cluster.current());
-            let mut authorities = cluster.authorities().iter();
-            authorities.any(|it| callers.authorities().contains(it))
+            callers.current().shares_authority_with(&cluster.current())
         };
         self.caller_roles
             || callers

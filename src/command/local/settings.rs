@@ -5,6 +5,7 @@ use crate::terminal::{Console, Globals};
 use clap::Args;
 use margay_engine::codes::{Code, Failure};
 use margay_node::config::{Config, Layers, Profile, SETTINGS};
+use std::path::PathBuf;
 
 /// Options that give settings: those of a server, and of whoever looks at what a server would be told.
 #[derive(Args, Clone, Debug)]
@@ -51,12 +52,22 @@ impl SettingOptions {
     }
 }
 
-/// Returns the settings from the defaults, the configuration file and the environment, for a subcommand that takes no
-/// profile. Options such as `--set` and `--data` are not included.
-pub(crate) fn base_layers(globals: &Globals) -> Layers {
+/// Returns the data directory, for a subcommand that needs no other setting. `flag` is the value of `--data`, which
+/// overrides the configuration file and the environment.
+///
+/// # Errors
+/// Fails if a setting is invalid.
+pub(crate) fn data_directory(
+    console: &Console,
+    globals: &Globals,
+    flag: Option<&str>,
+) -> Result<PathBuf, Failure> {
     let mut layers = Layers::new();
     add_file_and_environment(&mut layers, globals);
-    layers
+    if let Some(data) = flag {
+        layers.add_flag("data", data.to_owned(), "--data");
+    }
+    Ok(resolve(console, &layers)?.data)
 }
 
 fn add_file_and_environment(layers: &mut Layers, globals: &Globals) {

@@ -24,6 +24,7 @@ use std::collections::BTreeMap;
 #[command(after_help = program::short_commands("\
 Roles: read (queries and watches), write (commands, too), admin (create, change and delete, too).
 Whoever is admin of '*' administers the cluster. The role backup, on '*', can only save.
+The exit code is 10 if a role was revoked or lowered, but a node has not confirmed that yet.
 
 Examples:
   margay access grant billing write orders
@@ -83,6 +84,7 @@ impl Access {
             newest_grants(&snapshot, globals, AccessRevision::default())?;
         let security = SecurityOverview::all(&snapshot, globals.deadline());
         let (principal, changes) = self.action.changes(&table)?;
+        let takes_away = changes.iter().any(|it| is_reduction(it, &table));
         for change in &changes {
             table.revision = apply_change(globals, change)?;
         }
@@ -99,8 +101,17 @@ impl Access {
         let report = Report::new(principal, table, unconfirmed, &security);
         console.result(&report, |it| it.text(principal));
         report.warn(console, &snapshot);
-        Ok(Exit::Done)
+        match takes_away && !report.unconfirmed_nodes.is_empty() {
+            true => Ok(Exit::ConditionFalse),
+            false => Ok(Exit::Done),
+        }
     }
+}
+
+/// Returns whether `change` removes or lowers a role of `table`.
+fn is_reduction(change: &AccessChange, table: &AccessTable) -> bool {
+    let mut grants = table.of(&change.principal);
+    grants.any(|it| it.keyspaces == change.keyspaces && Some(it.role) > change.role)
 }
 
 impl Action {

@@ -42,11 +42,7 @@ struct Report {
 
 impl Format {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
-        let mut layers = settings::base_layers(globals);
-        if let Some(data) = &self.data {
-            layers.add_flag("data", data.clone(), "--data");
-        }
-        let directory = settings::resolve(console, &layers)?.data;
+        let directory = settings::data_directory(console, globals, self.data.as_deref())?;
         let changed = !(self.if_missing && has_manifest(&directory));
         if changed {
             format(

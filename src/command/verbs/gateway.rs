@@ -140,6 +140,8 @@ impl Gateway {
     ) -> Outcome {
         let should_stop = door::block_stop_signals()?;
         let address = self.admission.check_listen_address(self.listen)?;
+        self.admission
+            .require_known_callers(margay_client::tls::default_store().is_some())?;
         let (listener, address) = door::bind(address, "--listen", "another gateway")?;
         let _log_guard = logging::start(globals)?;
         let tls = self

@@ -1,9 +1,9 @@
 //! Doors and gateways with TLS: the roles of their callers, their probes, and their certificates.
 
 use super::{ADMIN, Certs, secured};
-use crate::harness::{Cluster, Http, PATIENCE, Verb, eventually, margay};
+use crate::harness::{Cluster, Http, PATIENCE, Verb, eventually, margay, text};
 use margay_tls::issue::Authority;
-use margay_tls::{Credentials, Files, Stream, Usage, unix_seconds};
+use margay_tls::{Credentials, Files, ReloadResult, Store, Stream, Usage, unix_seconds};
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::sync::Arc;
@@ -23,11 +23,15 @@ struct Caller {
 }
 
 impl Edge {
-    /// Its callers are those of the authorities in `callers.crt`.
     fn start(cluster: &Cluster, certs: &Certs, words: &[&str]) -> Self {
+        Self::start_for(certs, cluster, certs, words)
+    }
+
+    /// Its callers are those of the authorities in `callers.crt`, which begins as the authority of `callers`.
+    fn start_for(callers: &Certs, cluster: &Cluster, certs: &Certs, words: &[&str]) -> Self {
         certs.make("client edge --hosts 127.0.0.1");
         certs.administer(cluster, "access grant edge write *");
-        certs.write("callers.crt", &certs.read("ca.crt"));
+        certs.write("callers.crt", &callers.read("ca.crt"));
         let (http, parent) = (Http::draw(), std::process::id().to_string());
         let mut command = margay(&[
             "--parent",
@@ -322,7 +326,7 @@ fn only_an_administrator_of_the_store_bypasses_its_users_at_a_node_or_a_gateway(
     certs.exits(
         &cluster,
         ("app", r#"query locks AuthorizeAs ["Anonymous","Any"]"#),
-        0,
+        10,
     );
 
     certs.administer(&cluster, "access grant app admin locks");
@@ -350,7 +354,11 @@ fn a_door_serves_a_store_with_users_only_as_its_administrator() {
     certs.administer(&cluster, r#"call etcd ManageAs ["Owner","Enable"]"#);
     door.http.says("/health", 503, "");
     door.process().says("admin if the store has users");
-    let refusal = certs.exits(&cluster, ("edge", "etcd --listen 127.0.0.1:0"), 5);
+    let refusal = certs.exits(
+        &cluster,
+        ("edge", "etcd --listen 127.0.0.1:0 --insecure"),
+        5,
+    );
     assert!(refusal.contains("grant PRINCIPAL admin etcd"), "{refusal}");
     certs.administer(&cluster, "access grant edge admin etcd");
     door.http.says("/health", 200, "");
@@ -409,6 +417,74 @@ fn a_lock_outlives_a_change_of_authority_at_a_gateway_and_ends_with_its_role() {
     certs.write("server.crt", &issued.certificate_pem);
     certs.write("server.key", &issued.key_pem);
     gateway.demand_problem(&certs, "the certificate of edge expires on");
+}
+
+#[test]
+fn a_proxy_that_checks_no_roles_does_not_begin_to_trust_the_authority_of_the_cluster() {
+    let (cluster, certs) = secured(&[1]);
+    let other = Certs::new(&cluster, "other");
+    let gateway = Edge::start_for(&other, &cluster, &certs, &["gateway"]);
+    let both = other.read("ca.crt") + &certs.read("ca.crt");
+    certs.write("callers.crt", &both);
+    gateway.process().says("so that it checks roles");
+    let answer = gateway.ask(&certs, "app", "POST /v1/kv/queries/Get", r#"{"key":"a"}"#);
+    assert_eq!(answer, "");
+}
+
+#[test]
+fn a_proxy_on_loopback_does_not_lend_its_certificate_unless_it_is_told_to() {
+    let (cluster, certs) = secured(&[1]);
+    for verb in ["gateway", "etcd"] {
+        let line = format!("{verb} --listen 127.0.0.1:0");
+        let refusal = certs.exits(&cluster, (ADMIN, &line), 3);
+        assert!(
+            refusal.contains("M260") && refusal.contains("--insecure"),
+            "{refusal}"
+        );
+    }
+}
+
+#[test]
+fn a_node_and_its_proxies_take_no_certificates_of_another_cluster() {
+    let (cluster, certs) = secured(&[1]);
+    let staging = Certs(cluster.directory().join("staging"));
+    staging.make("init --cluster staging --nodes 127.0.0.1");
+    let install = |certs: &Certs, name: &str| {
+        let files = [&format!("{name}.crt"), &format!("{name}.key"), "ca.crt"];
+        certs.write("bundle", &files.map(|it| certs.read(it)).concat());
+        let mut install = margay(&["certs", "install", "--data", text(cluster.nodes[0].data())]);
+        let bundle = std::fs::File::open(certs.file("bundle")).unwrap();
+        install.stdin(bundle).output().unwrap().status.code()
+    };
+    assert_eq!(install(&staging, "127.0.0.1"), Some(3));
+    assert_eq!(install(&certs, "node"), Some(0));
+
+    let [authorities, certificate, key] = certs.files("node");
+    let files = Files::new(Some(authorities.into()), certificate.into(), key.into());
+    let of_proxy = Store::open(files, Usage::Server).unwrap();
+    for (own, other) in [
+        ("ca.crt", "ca.crt"),
+        ("node.crt", "127.0.0.1.crt"),
+        ("node.key", "127.0.0.1.key"),
+    ] {
+        certs.write(own, &staging.read(other));
+    }
+    assert!(
+        matches!(of_proxy.reload(), ReloadResult::Refused(it) if it.reason.contains("staging"))
+    );
+}
+
+#[test]
+fn taking_a_role_away_fails_while_a_node_has_not_confirmed_it() {
+    let (mut cluster, certs) = secured(&[1; 3]);
+    cluster.nodes[2].kill();
+    for (change, exit) in [
+        ("grant app write kv", 0),
+        ("grant app read kv", 10),
+        ("revoke app", 10),
+    ] {
+        certs.exits(&cluster, (ADMIN, &format!("access {change}")), exit);
+    }
 }
 
 #[test]
@@ -539,7 +615,7 @@ fn the_certificate_of_a_door_counts_for_its_node_and_a_bad_one_keeps_only_the_do
     let [certificate, key] = ["server.crt", "server.key"].map(|it| certs.file(it));
     cluster.nodes[0].add_setting(&format!("etcd.listen={}", http.address));
     cluster.nodes[0].add_setting(&format!(
-        "etcd.options=--cert-file {certificate} --key-file {key}"
+        "etcd.options=--cert-file {certificate} --key-file {key} --insecure"
     ));
     certs.start(&mut cluster.nodes[0], "required", "node");
     certs.demand_said(

@@ -3,11 +3,12 @@
 //! leaves no copy there.
 
 use crate::local::data_directory::io_failure;
-use crate::local::{certificates, settings};
+use crate::local::{certificates, identity, settings};
 use crate::terminal::{Console, Globals, Outcome, file_failure};
 use clap::Args;
 use margay_engine::codes::{Code, Exit, Failure, program};
-use margay_tls::Bundle;
+use margay_node::config::CERTIFICATE_FILES;
+use margay_tls::{Bundle, Credentials, Files, Usage};
 use serde::Serialize;
 use std::io::{IsTerminal, stdin};
 use std::path::Path;
@@ -32,11 +33,7 @@ struct Report {
 
 impl Install {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
-        let mut layers = settings::base_layers(globals);
-        if let Some(data) = &self.data {
-            layers.add_flag("data", data.clone(), "--data");
-        }
-        let data = settings::resolve(console, &layers)?.data;
+        let data = settings::data_directory(console, globals, self.data.as_deref())?;
         if stdin().is_terminal() {
             let reason = "it reads the certificates from standard input";
             return Err(Failure::new(Code::Misused)
@@ -45,6 +42,7 @@ impl Install {
         }
         let bundle = Bundle::read(Path::new("standard input"), stdin().lock());
         let bundle = bundle.map_err(|error| file_failure(&error).remedy(USAGE))?;
+        require_same_cluster(&data, &bundle)?;
         certificates::install(&data, &bundle).map_err(|error| io_failure(&data, &error))?;
         let report = Report {
             directory: data.display().to_string(),
@@ -60,4 +58,33 @@ impl Install {
         });
         Ok(Exit::Done)
     }
+}
+
+/// Fails if `data` belongs to a member, and `bundle` is for another cluster. After a restart, the node would let in
+/// that cluster's clients, and shut out its own.
+fn require_same_cluster(data: &Path, bundle: &Bundle) -> Result<(), Failure> {
+    let Ok(Some(member)) = identity::membership(data) else {
+        return Ok(());
+    };
+    let named = bundle.certificate().cluster().unwrap_or_default();
+    // A cluster may run on certificates with another name, and must be able to renew them.
+    let [authorities, certificate, key] = CERTIFICATE_FILES.map(|name| data.join(name));
+    let installed = Credentials::read(
+        &Files::new(Some(authorities), certificate, key),
+        Usage::Client,
+    );
+    let is_renewal = installed.is_ok_and(|it| it.certificate().cluster() == Some(named));
+    if named == member.cluster_name || is_renewal {
+        return Ok(());
+    }
+    let own = member.cluster_name;
+    Err(Failure::new(Code::CertificateUnfit)
+        .with(
+            "reason",
+            format!("it is for cluster {named}, and this node belongs to {own}"),
+        )
+        .with("changed", "nothing")
+        .remedy(format!(
+            "use the folder that `margay certs init --cluster {own}` has made"
+        )))
 }

@@ -61,6 +61,9 @@ impl Etcd {
         let should_stop = door::block_stop_signals()?;
         self.options.retention()?;
         let [mut listeners, for_metrics] = self.options.bind()?;
+        self.options
+            .admission
+            .require_known_callers(margay_client::tls::default_store().is_some())?;
         let (listener, address) = listeners.remove(0);
         let _log_guard = logging::start(globals)?;
         warn_of_etcd_variables();

@@ -103,6 +103,7 @@ impl ProxyUnit {
         let words = [vec![verb.to_owned()], shared, for_door, for_gateway].concat();
         let command =
             ClientCommand::new(ClientVerb { noun, words, files }, account, console, globals)?;
+        admission.require_known_callers(margay_client::tls::default_store().is_some())?;
         let unit = format!(
             include_str!("proxy.service"),
             name = unit_name(),

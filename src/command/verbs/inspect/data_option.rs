@@ -22,11 +22,7 @@ impl DataOption {
         console: &Console,
         globals: &Globals,
     ) -> Result<DataDirectory, Failure> {
-        let mut layers = settings::base_layers(globals);
-        if let Some(data) = &self.data {
-            layers.add_flag("data", data.clone(), "--data");
-        }
-        let path = settings::resolve(console, &layers)?.data;
+        let path = settings::data_directory(console, globals, self.data.as_deref())?;
         DataDirectory::open(path, console)
     }
 }

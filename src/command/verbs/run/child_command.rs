@@ -84,10 +84,11 @@ impl ChildCommand {
         }
         command.check_options(door)?;
         let (_, admission) = command.admission()?;
-        for address in &door.listen {
-            let allowed = admission.check_listen_address(*address);
-            allowed.map_err(|it| it.remedy(format!("these options go into `{verb}.options`")))?;
-        }
+        let mut addresses = door.listen.iter();
+        addresses
+            .try_for_each(|it| admission.check_listen_address(*it).map(drop))
+            .and_then(|()| admission.require_known_callers(security.is_some()))
+            .map_err(|it| it.remedy(format!("these options go into `{verb}.options`")))?;
         let default_budget = share_bytes
             .saturating_sub(PROCESS_BYTES)
             .clamp(Budget::BYTES_MIN, Budget::DEFAULT_BYTES);

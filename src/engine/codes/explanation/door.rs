@@ -4,12 +4,13 @@
 use super::Explanation;
 
 pub(super) const DOOR_EXPOSED: Explanation = Explanation {
-    meaning: "The JSON gateway or the etcd proxy (both are called doors) was told to listen on an address that other \
-              hosts can reach. It does not ask its clients for certificates.",
+    meaning: "The JSON gateway or the etcd proxy (both are called doors) does not ask its clients for certificates. \
+              But other hosts can reach its address, or it has a certificate for the cluster, which it would lend to \
+              every user of its host.",
     danger: "Whoever reaches the address could read and change all that the door serves.",
     done: "The door refused to start. Nothing was changed.",
-    remedy: "Run a door on each host that has clients, at 127.0.0.1, or give it `--cert-file`, `--key-file` \
-             and `--trusted-ca-file`. If only trusted hosts can reach the address, add `--insecure`.",
+    remedy: "Give the door `--cert-file`, `--key-file` and `--trusted-ca-file`. For a cluster without TLS, you can \
+             also run it at 127.0.0.1. If you trust all who can reach the address, add `--insecure`.",
     avoid: "Do not open a door to a network that you do not control.",
     concerns: &["margay etcd", "margay gateway", "--listen", "--insecure"],
 };

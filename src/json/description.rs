@@ -248,6 +248,19 @@ impl Description {
         Some(key.into_owned())
     }
 
+    /// Returns whether `input` is about the keys of all groups, so that one group has only a part of the answer.
+    ///
+    /// The machine's author marks such a type with `#[schemars(extend("x-spans-groups" = true))]`. With
+    /// `{"if": [FIELD, VALUE]}` in place of `true`, the mark applies only to an input whose `FIELD` equals `VALUE`.
+    #[must_use]
+    pub fn spans_groups(&self, operation: &Operation, input: &Value) -> bool {
+        let mark = &self.resolve(operation.input())[schema::SPANS_GROUPS];
+        match mark["if"][0].as_str() {
+            Some(field) => input[field] == mark["if"][1],
+            None => *mark == true,
+        }
+    }
+
     /// Converts the encoded output of an operation to JSON text.
     ///
     /// # Errors

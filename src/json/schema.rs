@@ -25,6 +25,9 @@ pub(crate) const BASE64: &str = "base64";
 /// group that receives the operation.
 pub(crate) const ROUTING_KEY: &str = "x-routing-key";
 
+/// The schema keyword that marks an input as being about the keys of all groups, as that of a list is.
+pub(crate) const SPANS_GROUPS: &str = "x-spans-groups";
+
 /// The prefix of a `$ref`, which is followed by the name of a type.
 pub(crate) const REF_PREFIX: &str = "#/$defs/";
 

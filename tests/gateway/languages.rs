@@ -92,7 +92,8 @@ fn the_worker_of_the_manual_gets_each_item_whole_through_a_killed_gateway() {
         );
         until("only the bad item is left", || {
             worker.demand_running();
-            let queue = &other.output("queues/queries/List?key=jobs", &json!({}))[0];
+            let listed = cluster.margay(&["queue", "list", "jobs", "-o", "json"]);
+            let queue = &listed.parse::<Value>().unwrap()["queues"][0];
             ["waiting", "leased", "dead"].map(|it| &queue[it]) == [0, 0, 1]
         });
     };

@@ -105,12 +105,23 @@ fn a_key_chooses_the_group_as_it_does_for_other_clients() {
     let gateway = Gateway::start(&cluster, &[]);
     for key in ["a", "b", "c", "d", "e", "f"] {
         let put = json!({"key": key, "value": key});
-        let without = gateway.post("wide/queries/List", "{}");
-        without.is_refusal(400, "needs ?key=");
+        for list in ["wide/queries/List", "wide/queries/List?key=a"] {
+            gateway
+                .post(list, "{}")
+                .is_refusal(400, "each ?group= of 1, 2, 3, 4");
+        }
         let watch = json!({"key": key, "reach": "Prefix"}).to_string();
-        let listen = crate::harness::command(&cluster, &["listen", "wide", "Watch", &watch]);
-        crate::harness::fails(listen, 5, &["--key"]);
-        cluster.margay(&["call", "wide", "Watch", &json!({"key": key}).to_string()]);
+        let listen =
+            crate::harness::command(&cluster, &["listen", "wide", "Watch", &watch, "--key", key]);
+        crate::harness::fails(listen, 5, &["each --group"]);
+        cluster.margay(&[
+            "listen",
+            "wide",
+            "Watch",
+            &json!({"key": key}).to_string(),
+            "--count",
+            "0",
+        ]);
         gateway.output(&format!("wide/commands/Put?key={key}"), &put);
         assert_eq!(cluster.margay(&["kv", "get", "wide", key]).trim(), key);
     }
@@ -218,15 +229,13 @@ fn large_items_and_long_values_arrive_whole() {
     );
     let take = json!({"queue": "q", "count": 1, "lease": {"secs": 600, "nanos": 0}});
     let mut socket = gateway.open("queue");
-    for taken in [
-        socket.call("Take", &take),
-        cluster
-            .margay(&["call", "queue", "Take", &take.to_string()])
-            .parse()
-            .unwrap(),
-    ] {
-        assert!(taken["Ok"]["items"][0]["bytes"] == item);
-    }
+    assert!(socket.call("Take", &take)["Ok"]["items"][0]["bytes"] == item);
+    let listen = ["listen", "queue", "Take", &take.to_string(), "--count", "0"];
+    let said = crate::harness::command(&cluster, &listen)
+        .output()
+        .unwrap()
+        .stderr;
+    assert!(String::from_utf8_lossy(&said).contains(&item));
 
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, &value).unwrap();

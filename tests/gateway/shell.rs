@@ -55,7 +55,11 @@ fn a_spread_keyspace_needs_a_key_and_a_token_is_passed_on() {
     cluster.create_keyspace_with("wide", "map", &["--groups", "4", "--spread"]);
     for key in ["a", "b", "c", "d"] {
         let put = json!({"key": key, "value": key}).to_string();
-        fails(command(&cluster, &["query", "wide", "List"]), 5, &["--key"]);
+        fails(
+            command(&cluster, &["query", "wide", "List", "--key", key]),
+            5,
+            &["each --group"],
+        );
         let report = cluster.margay(&["call", "wide", "Put", &put, "--key", key, "-o", "json"]);
         assert_eq!(cluster.margay(&["kv", "get", "wide", key]).trim(), key);
         let report: Value = serde_json::from_str(&report).unwrap();
@@ -115,4 +119,23 @@ fn a_mistake_in_a_call_is_told_with_field_and_cause() {
         fails(command(&cluster, &["call", "jobs", name, input]), 3, told);
     }
     assert_eq!(cluster.margay(&["query", "jobs", "Length"]), "0\n");
+}
+
+#[test]
+fn a_call_that_would_not_do_what_it_seems_to_do_fails() {
+    let cluster = cluster(1, &["lock", "kv"]);
+    let acquire = ["call", "lock", "Acquire", r#"{"name": "a"}"#];
+    fails(command(&cluster, &acquire), 5, &[" lock` for a lock"]);
+    let put = |lease: &str| {
+        let input = format!(r#"{{"steps": [{{"Put": {{"key": "a", "value": "b"{lease}}}}}]}}"#);
+        command(&cluster, &["call", "kv", "Txn", &input])
+    };
+    fails(put(""), 3, &["lease", "missing"]);
+    let declined = put(r#", "lease": null"#).output().unwrap();
+    let is_printed = declined.stdout.starts_with(br#"{"Err""#);
+    assert!(
+        declined.status.code() == Some(10) && is_printed,
+        "{declined:?}"
+    );
+    assert!(put(r#", "lease": 0"#).output().unwrap().status.success());
 }

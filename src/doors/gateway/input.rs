@@ -4,7 +4,7 @@
 use super::limits::CONTAINERS_MAX;
 use super::outcome::{Cause, Failure};
 use super::request::Parameters;
-use margay_json::{Description, Kind, Mistake};
+use margay_json::{Description, Kind, Mistake, Operation};
 use serde_json::{Map, Value};
 
 /// A request that arrived as a WebSocket message.
@@ -14,25 +14,50 @@ pub(super) struct SocketRequest {
     pub(super) name: String,
     /// The encoded input.
     pub(super) bytes: Vec<u8>,
-    pub(super) routing_key: Option<Vec<u8>>,
+    pub(super) routing: Routing,
     pub(super) parameters: Parameters,
 }
 
-/// Encodes the body of a POST as the input of the operation `name`. Returns the encoded input and its *routing key*, if
-/// it has one. The routing key is the field of the input that selects the Raft group.
+/// What an input says about the Raft group that should receive it.
+pub(super) enum Routing {
+    /// The group that owns this *routing key*, which is a field of the input.
+    Key(Vec<u8>),
+    /// Each group has a part of the answer.
+    AllGroups,
+    Unknown,
+}
+
+impl Routing {
+    fn of(description: &Description, operation: &Operation, input: &Value) -> Self {
+        match description.routing_key(operation, input) {
+            Some(key) => Self::Key(key),
+            None if description.spans_groups(operation, input) => Self::AllGroups,
+            None => Self::Unknown,
+        }
+    }
+
+    pub(super) fn key(&self) -> Option<&[u8]> {
+        match self {
+            Self::Key(key) => Some(key),
+            Self::AllGroups | Self::Unknown => None,
+        }
+    }
+}
+
+/// Encodes the body of a POST as the input of the operation `name`. Returns the encoded input and its routing.
 pub(super) fn encode_body(
     description: &Description,
     kind: Kind,
     name: &str,
     body: &[u8],
-) -> Result<(Vec<u8>, Option<Vec<u8>>), Failure> {
+) -> Result<(Vec<u8>, Routing), Failure> {
     let operation = description
         .operation(kind, name)
         .map_err(|it| Cause::NotFound.of(it))?;
     let input = parse(body)?;
     Ok((
         description.encode(operation, &input)?,
-        description.routing_key(operation, &input),
+        Routing::of(description, operation, &input),
     ))
 }
 
@@ -66,7 +91,7 @@ pub(super) fn encode_message(
                     kind,
                     name,
                     bytes,
-                    routing_key: description.routing_key(operation, &input),
+                    routing: Routing::of(description, operation, &input),
                     parameters,
                 })
             });

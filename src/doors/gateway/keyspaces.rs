@@ -3,6 +3,7 @@
 //! A *keyspace* is a named instance of a state machine, whose keys may be spread over several groups. The machine's
 //! *description* converts between JSON and the machine's encoding.
 
+use super::input::Routing;
 use super::outcome::{Cause, Failure};
 use super::request::Parameters;
 use super::settings::Settings;
@@ -115,22 +116,23 @@ impl Keyspaces {
 
 impl ServedKeyspace {
     /// Chooses the group for a request, and returns the session that the gateway's requests to that group share. The
-    /// URL parameter `key` or `group` takes precedence over `routing_key`, the key in the operation's input.
+    /// URL parameter `key` or `group` takes precedence over `routing`, which comes from the operation's input.
     pub(super) fn session(
         &self,
         parameters: &Parameters,
-        routing_key: Option<&[u8]>,
+        routing: &Routing,
     ) -> Result<Session<AnyMachine>, Mistake> {
         let groups = || self.groups().join(", ");
         match (parameters.key.as_deref(), &parameters.group) {
-            (None, None) if self.is_spread && routing_key.is_none() => {
+            (None, None) if self.is_spread && routing.key().is_none() => {
+                self.require_one_group(routing)?;
                 let reason = format!(
                     "the keyspace is spread, so the URL needs ?key=, or ?group= with one of {}",
                     groups()
                 );
                 Err(Mistake::new(reason).in_field("key"))
             }
-            (key, None) => Ok(self.keyspace.of(key.or(routing_key).unwrap_or_default())),
+            (key, None) => Ok(self.keyspace.of(key.or(routing.key()).unwrap_or_default())),
             (None, Some(group)) => {
                 let found = self
                     .keyspace
@@ -143,8 +145,8 @@ impl ServedKeyspace {
         }
     }
 
-    /// Checks that `session` is in the group that owns `routing_key`. The URL may have selected another group, in which
-    /// other clients would not look for that key.
+    /// Checks that `session` is in the group that `routing` asks for. The URL may have selected another group, in
+    /// which other clients would not look for that key.
     ///
     /// A key that is already in the wrong group must stay readable and deletable. So if the URL names the group by its
     /// number (`is_by_number`), an operation that stores nothing gets a warning instead of an error.
@@ -152,11 +154,14 @@ impl ServedKeyspace {
         &self,
         (session, is_by_number): (&Session<AnyMachine>, bool),
         operation: &Operation,
-        routing_key: Option<&[u8]>,
+        routing: &Routing,
     ) -> Result<Option<String>, Mistake> {
+        if !is_by_number {
+            self.require_one_group(routing)?;
+        }
         let (chosen, owner) = (
             session.group(),
-            routing_key.map(|it| self.keyspace.of(it).group()),
+            routing.key().map(|it| self.keyspace.of(it).group()),
         );
         let Some(owner) = owner.filter(|it| *it != chosen) else {
             return Ok(None);
@@ -171,6 +176,18 @@ impl ServedKeyspace {
             "use ?group={owner}, or ?group={chosen} to read or delete a key that is misplaced"
         );
         Err(Mistake::new(format!("{text}: {remedy}")).in_field("key"))
+    }
+
+    /// Fails if a request is about several groups. The answer of one would look complete.
+    fn require_one_group(&self, routing: &Routing) -> Result<(), Mistake> {
+        if !self.is_spread || !matches!(routing, Routing::AllGroups) {
+            return Ok(());
+        }
+        let groups = self.groups().join(", ");
+        let reason = format!(
+            "each group has a part of the answer, so repeat this with each ?group= of {groups}"
+        );
+        Err(Mistake::new(reason).in_field("group"))
     }
 
     /// Returns the ids of the groups to which keys are routed.

@@ -271,13 +271,13 @@ impl Routes {
                 (Arc::clone(description), name.to_owned(), body.clone());
             move || input::encode_body(&description, kind, &name, &body)
         };
-        let (bytes, key) = worker
+        let (bytes, routing) = worker
             .run(body.len() > SMALL_BYTES_MAX, encode)
             .await
             .ok_or_else(internal_failure)??;
-        let session = served.session(parameters, key.as_deref())?;
+        let session = served.session(parameters, &routing)?;
         let chosen = (&session, parameters.group.is_some());
-        let warning = served.check_group(chosen, operation, key.as_deref())?;
+        let warning = served.check_group(chosen, operation, &routing)?;
         caller
             .respect_users(&served, &session, (operation, &bytes))
             .await?;

@@ -98,7 +98,7 @@ impl Socket {
         parameters: &Parameters,
         slot: Arc<OwnedSemaphorePermit>,
     ) -> Result<Self, Failure> {
-        let shared = served.session(parameters, None)?;
+        let shared = served.session(parameters, &input::Routing::Unknown)?;
         let session = shared.open().await?;
         let events = session.events().await?;
         // Getting the session's first consistency token needs a round trip to the cluster. Do that now, so that it does
@@ -278,7 +278,7 @@ impl SocketLoop {
             (shared, self.socket.is_by_number),
             self.socket.operation(request),
         );
-        let warning = served.check_group(chosen, operation, request.routing_key.as_deref())?;
+        let warning = served.check_group(chosen, operation, &request.routing)?;
         caller
             .respect_users(served, shared, (operation, &request.bytes))
             .await?;

@@ -178,6 +178,8 @@ pub enum Step<'a> {
 /// The new value and lease of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
+// No default for `lease` is safe in JSON: 0 would make a key permanent, and `None` lets the old lease delete its value.
+#[cfg_attr(feature = "json", schemars(extend("required" = ["key", "lease"])))]
 #[non_exhaustive]
 pub struct Put<'a> {
     /// The key.

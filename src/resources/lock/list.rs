@@ -11,6 +11,7 @@ pub(super) const PAGE_LOCKS_MAX: usize = 256;
 /// more.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "json", schemars(extend("x-spans-groups" = true)))]
 #[non_exhaustive]
 pub struct ListLocks<'a> {
     /// The last name of the previous page, or `None` for the first page.

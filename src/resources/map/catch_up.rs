@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 /// order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "json", schemars(extend("x-spans-groups" = true)))]
 pub struct ChangedAfter<'a> {
     /// The prefix. If it is empty, all keys match.
     #[serde(serialize_with = "whole")]

@@ -25,6 +25,7 @@ pub(super) const LISTED_OVERHEAD_BYTES: usize = 24;
 /// refuses it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "json", schemars(extend("x-spans-groups" = true)))]
 pub struct List<'a> {
     /// The prefix. If it is empty, all keys match.
     // `schemars` cannot derive a schema for a field that has both `serialize_with` and `default`, so each build uses

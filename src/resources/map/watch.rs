@@ -42,6 +42,7 @@ pub const KEY_WATCHES_MAX: usize = 16_384;
 /// session, a single [`Unwatch`] ends the watch for all of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "json", schemars(extend("x-spans-groups" = {"if": ["reach", "Prefix"]})))]
 pub struct Watch<'a> {
     /// The key, or the prefix.
     #[serde(serialize_with = "whole")]

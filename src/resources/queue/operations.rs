@@ -416,6 +416,7 @@ pub struct Content<'a> {
 /// Asks for the queues of a group, in the order of their names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "json", schemars(extend("x-spans-groups" = true)))]
 #[non_exhaustive]
 pub struct List<'a> {
     /// The name at which the list begins. Queues with smaller names are skipped.

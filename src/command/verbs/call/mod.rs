@@ -14,7 +14,7 @@ use clap::{Args, ValueEnum};
 use margay_client::encoded::Until;
 use margay_client::{QueryLevel, Token, TokenError};
 use margay_engine::codes::{Code, Exit, Failure, program};
-use margay_json::{Catalog, Kind};
+use margay_json::{Catalog, Kind, Operation};
 use serde::Serialize;
 use serde_json::Value;
 use target::{Connection, Target, read_input};
@@ -22,8 +22,8 @@ use target::{Connection, Target, read_input};
 /// Call a state machine with JSON: run a command, and print its output
 #[derive(Args, Debug)]
 #[command(after_help = program::short_commands("\
-`margay machine show MACHINE` lists the commands. The session ends with this program, and so does
-all that the machine holds for it. An error of the machine is an output, so the exit code is 0.
+`margay machine show MACHINE` lists the commands. If the output is an `Err`, the exit code is 10.
+The session ends with this program, so a command that would hold something for it is refused.
 
 Examples:
   margay call kv Put '{\"key\": \"greeting\", \"value\": \"hello\"}'
@@ -47,7 +47,7 @@ pub(crate) struct Call {
 /// Query a state machine with JSON, and print its answer
 #[derive(Args, Debug)]
 #[command(after_help = program::short_commands("\
-`margay machine show MACHINE` lists the queries.
+`margay machine show MACHINE` lists the queries. If the answer is an `Err`, the exit code is 10.
 
 Example:
   margay query kv Get '{\"key\": \"greeting\"}'"))]
@@ -107,6 +107,17 @@ impl Call {
             catalog,
             (Kind::Command, &self.command, &input),
         )?;
+        let operation = connection
+            .description
+            .operation(Kind::Command, &self.command);
+        if operation.is_ok_and(Operation::holds_for_session) {
+            let name = &self.command;
+            return Err(refused::because(format!(
+                "`{name}` holds something until its session ends, which is at once"
+            ))
+            .remedy("use `margay lock` for a lock, and `margay queue take` or `work` for items;")
+            .remedy("`margay listen` runs any command, and keeps its session until you stop it"));
+        }
         let until = match self.level.as_deref() {
             Some("linearizable") => Until::Received,
             _ => Until::Applied,
@@ -117,8 +128,7 @@ impl Call {
         if received == Some(false) {
             console.warn("warning: it was applied, but not all sessions have received its events");
         }
-        print(console, &connection, output, received);
-        Ok(Exit::Done)
+        Ok(print(console, &connection, output, received))
     }
 }
 
@@ -161,13 +171,18 @@ impl Query {
             .map_err(refused::because)?;
         let output = connection.description.output_json(operation, &output);
         let output = output.map_err(refused::because)?;
-        print(console, &connection, output, None);
-        Ok(Exit::Done)
+        Ok(print(console, &connection, output, None))
     }
 }
 
-/// Prints `output`, which is JSON text. With `-o json`, wraps it in a `Report`.
-fn print(console: &Console, connection: &Connection, output: String, received: Option<bool>) {
+/// Prints `output`, which is JSON text. With `-o json`, wraps it in a `Report`. Returns the exit code, which tells a
+/// script whether the machine has declined.
+fn print(
+    console: &Console,
+    connection: &Connection,
+    output: String,
+    received: Option<bool>,
+) -> Exit {
     let is_json = console.output() == crate::terminal::Output::Json;
     let token = is_json.then(|| connection.session.token().ok());
     let report = Report {
@@ -176,4 +191,8 @@ fn print(console: &Console, connection: &Connection, output: String, received: O
         received,
     };
     console.result(&report, |_| crate::terminal::terminal_safe_json(&output));
+    match report.output.as_object() {
+        Some(fields) if fields.keys().eq(["Err"]) => Exit::ConditionFalse,
+        Some(_) | None => Exit::Done,
+    }
 }

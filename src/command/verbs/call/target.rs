@@ -54,8 +54,9 @@ impl Target {
     /// will be run.
     ///
     /// The group is chosen by `--group`, by `--key`, or else by the key in `input`. Fails if the keyspace is spread and
-    /// none of these is given. Also fails if the key in `input` belongs to another group, where other clients would
-    /// look for it. Only `--group` with an operation that stores nothing may reach such a misplaced key.
+    /// none of these is given, or if an operation about all groups lacks `--group`. Also fails if the key in `input`
+    /// belongs to another group, where other clients would look for it. Only `--group` with an operation that stores
+    /// nothing may reach such a misplaced key.
     pub(super) fn connect(
         &self,
         console: &Console,
@@ -79,9 +80,15 @@ impl Target {
             .as_deref()
             .map(OsStrExt::as_bytes)
             .or(key.as_deref());
-        if chosen.is_none() && self.group.is_none() && keyspace.sessions().count() > 1 {
-            let remedy = "name the key that the call is about with --key, or a --group";
-            return Err(refused("it is spread over several groups").remedy(remedy));
+        let spans_groups = operation.is_some_and(|it| description.spans_groups(it, input));
+        if (chosen.is_none() || spans_groups)
+            && self.group.is_none()
+            && keyspace.sessions().count() > 1
+        {
+            return Err(refused("it is spread over several groups").remedy(match spans_groups {
+                true => "each has a part of the answer: repeat this for each --group of `margay keyspace show`",
+                false => "name the key that the call is about with --key, or a --group",
+            }));
         }
         let session = match self.group {
             Some(group) => keyspace.sessions().find(|it| it.group().number() == group),

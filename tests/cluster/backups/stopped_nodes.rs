@@ -102,7 +102,7 @@ fn a_damaged_node_is_saved_as_far_as_it_can_be_read() {
     let saved = run(&["backup", "create", "--data", text(&data), "--to", text(&to)]);
     demand(
         &saved,
-        0,
+        10,
         &["log 0", "does not know it", "is damaged", "are not saved"],
     );
     cluster.nodes[0].wipe();
@@ -113,14 +113,9 @@ fn a_damaged_node_is_saved_as_far_as_it_can_be_read() {
         5,
         &["M182", "--keys"],
     );
-    cluster.succeeds(&[
-        "restore",
-        "--from",
-        text(&to),
-        "--keys",
-        "first-group",
-        "--above",
-        "0",
-    ]);
+    let options = ["--keys", "first-group", "--above", "0"];
+    let restore = [&["restore", "--from", text(&to)], &options[..]].concat();
+    demand(&cluster.operator(&restore), 5, &["M182", "may lack writes"]);
+    cluster.succeeds(&[&restore[..], &["--accept-loss"]].concat());
     assert_eq!(cluster.succeeds(&["kv", "get", "kv", "key"]), "intact");
 }

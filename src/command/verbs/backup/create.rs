@@ -118,7 +118,10 @@ impl Create {
         } else {
             self.prune_and_report(console, &path, &manifest)?;
         }
-        verdict.map(|()| Exit::Done)
+        verdict.map(|()| match manifest.has_damaged_replica() {
+            true => Exit::ConditionFalse,
+            false => Exit::Done,
+        })
     }
 
     /// Deletes old backups if `--keep` was given, and prints the report about the new backup at `path`.

@@ -168,6 +168,12 @@ impl Manifest {
             .as_secs()
     }
 
+    /// Returns whether a group was saved from a stopped node's replica that could be read only in part.
+    pub(super) fn has_damaged_replica(&self) -> bool {
+        let mut groups = self.keyspaces.iter().flat_map(|it| &it.groups);
+        groups.any(|it| !it.remarks.is_empty())
+    }
+
     /// Returns the names and the contents of the manifest file and of its hash file.
     pub(super) fn files(&self) -> [(&'static str, Vec<u8>); 2] {
         let mut text = serde_json::to_vec_pretty(self).expect("its keys are text");

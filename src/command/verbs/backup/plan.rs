@@ -187,6 +187,28 @@ impl KeyspaceBackup {
         sources.map_err(|it: Failure| it.with("keyspace", name))
     }
 
+    /// Fails if the newest state of a group was saved from a replica that could be read only in part.
+    pub(super) fn require_whole_states(&self) -> Result<(), Failure> {
+        let mut newest = self
+            .keyspace
+            .all_groups
+            .iter()
+            .filter_map(|it| self.newest(*it));
+        let Some((_, saved)) = newest.find(|(_, it)| !it.remarks.is_empty()) else {
+            return Ok(());
+        };
+        let reason = format!(
+            "group {} may lack writes: {}",
+            saved.group,
+            saved.remarks.join("; ")
+        );
+        Err(self
+            .unfit_failure(&reason)
+            .with("changed", "nothing")
+            .remedy("add the backup of a node with an intact replica as another --from;")
+            .remedy("or restore it as it is, with --accept-loss"))
+    }
+
     /// Returns the newest saved state of a group, with the directory of its backup. The criteria are, in this order:
     ///
     /// 1. More forced recoveries, provided that all candidates record their history. The term must not come first: the

@@ -97,7 +97,7 @@ pub(crate) struct Restore {
     /// Keep the history of an etcd that was stopped at revision N
     #[arg(long, value_name = "N", conflicts_with = "above")]
     keep_revision: Option<u64>,
-    /// Import a file that may lack some of etcd's data
+    /// Accept a damaged replica, or a file that may lack data of etcd
     #[arg(long)]
     accept_loss: bool,
     /// Accept groups that were not saved at one moment
@@ -330,6 +330,9 @@ impl Restore {
                 backup.require_all_groups()?;
             }
             let sources = backup.verify_states(pacer)?;
+            if !self.accept_loss {
+                backup.require_whole_states()?;
+            }
             jobs.push(self.build_job(backup, sources, &nodes)?);
         }
         Ok((nodes, jobs, None))

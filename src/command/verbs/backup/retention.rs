@@ -128,10 +128,9 @@ fn warn_not_counted(console: &Console, path: &Path, reason: &str) {
 
 /// Returns the defect that makes a backup unfit to replace an older backup, or `None` if it has none.
 fn defect_of(manifest: &Manifest) -> Option<&'static str> {
-    let mut groups = manifest.keyspaces.iter().flat_map(|it| &it.groups);
     if !manifest.left_out.is_empty() {
         Some("leaves a keyspace out")
-    } else if groups.any(|it| !it.remarks.is_empty()) {
+    } else if manifest.has_damaged_replica() {
         Some("is of a damaged replica")
     } else {
         manifest.keyspaces.is_empty().then_some("has no keyspace")

@@ -32,7 +32,7 @@ use std::ffi::OsString;
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::thread;
 use std::time::Duration;
-use terminal::{Console, Outcome, print_error_object};
+use terminal::{Console, Outcome, print_error_object, print_message};
 use verbs::Verb;
 
 pub use cluster::describe_cluster;
@@ -114,7 +114,13 @@ fn execute(console: &Console, arguments: Arguments, program: Program<'_>) -> Out
 /// code 0.
 fn print_clap_message(clap_error: &clap::Error, raw_arguments: &[OsString]) -> Exit {
     // A write error is ignored: if the reader is gone, the text is not needed.
-    let _ = clap_error.print();
+    let mut arguments = raw_arguments.iter().map(|it| it.to_string_lossy());
+    if clap_error.use_stderr() && arguments.any(|it| it.contains(char::is_control)) {
+        // clap would repeat the argument as it is, and a terminal would obey its escape sequences.
+        print_message(clap_error.to_string().trim_end());
+    } else {
+        let _ = clap_error.print();
+    }
     if clap_error.exit_code() == 0 {
         return Exit::Done;
     }

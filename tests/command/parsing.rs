@@ -198,3 +198,12 @@ fn a_result_that_cannot_be_printed_is_no_success() {
     assert_eq!(output.status.code(), Some(3), "{said}");
     assert!(said.contains("M128"), "{said}");
 }
+
+/// The variable makes clap write as it would to a terminal.
+#[test]
+fn a_usage_error_does_not_repeat_the_escape_sequences_of_an_argument() {
+    let words = ["keyspace", "show", "a\x1b]0;title\x07"];
+    let run = margay_with(&words, &[("CLICOLOR_FORCE", "1")]);
+    run.fails_with(2, &["invalid value"]);
+    assert!(!run.stderr.contains('\x1b'), "{run:?}");
+}

@@ -258,7 +258,7 @@ impl Console {
 }
 
 /// Prints a line to standard error, and ignores a write error.
-fn print_message(text: &str) {
+pub(crate) fn print_message(text: &str) {
     let _ = writeln!(stderr(), "{}", text_for(&stderr(), text));
 }
 

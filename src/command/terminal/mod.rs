@@ -19,7 +19,7 @@ mod watch_output;
 use margay_engine::codes::{Exit, Failure};
 
 pub(crate) use bytes::ByteFormat;
-pub(crate) use console::{Console, Envelope, print_error_object};
+pub(crate) use console::{Console, Envelope, print_error_object, print_message};
 pub(crate) use globals::{CLUSTER_VARIABLE, ENDPOINTS_VARIABLE, Globals, Output};
 pub(crate) use pipe::{Delivery, has_reader};
 pub(crate) use progress::Progress;

@@ -259,6 +259,8 @@ pub(super) fn full_failure(keyspace: &str, full: Full) -> Failure {
             format!("{} of {} bytes", full.state_bytes, full.state_bytes_max),
         )
         .with("changed", "nothing")
-        .remedy("delete keys, or create a keyspace with a larger state_bytes_max:")
-        .remedy("margay keyspace create NAME --machine map --options state_bytes_max=SIZE")
+        .remedy("delete keys, or raise the limit:")
+        .remedy(format!(
+            "margay keyspace alter {keyspace} --options state_bytes_max=SIZE"
+        ))
 }

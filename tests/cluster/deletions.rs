@@ -1,9 +1,10 @@
 //! A keyspace is deleted while a node is away.
 
-use crate::harness::{Cluster, Verb, eventually};
+use crate::harness::{Cluster, Verb, eventually, margay};
 use margay_client::operator::{Deadline, ask};
 use margay_types::GroupId;
 use margay_wire::admin::GroupSeal;
+use std::net::TcpListener;
 use std::time::Duration;
 
 /// Look at the numbers of replicas: each group lives on another shard of each node, and all shards must follow.
@@ -95,5 +96,42 @@ fn a_deletion_needs_the_quorum_of_each_group_and_can_be_repeated_after_an_interr
     cluster.succeeds(&["health", "--wait"]);
     cluster.nodes[2].kill();
     cluster.succeeds(&[&delete[..], &["--without-quorum"]].concat());
+    assert!(!cluster.succeeds(&["keyspace", "list"]).contains("single"));
+}
+
+/// The last step of the command's survey is to ask an endpoint that is no member. The test plays that endpoint, and
+/// then pauses the node with the keyspace's only replica, which can neither seal its group nor remove it.
+#[test]
+fn a_deletion_fails_if_an_unsealed_group_goes_out_of_reach_during_the_command() {
+    let cluster = Cluster::with_groups(1);
+    let create = ["keyspace", "create", "single", "--machine", "map"];
+    cluster.succeeds(&[&create[..], &["--replicas", "1"]].concat());
+    cluster.succeeds(&["health", "--wait"]);
+    let holder = cluster.leader(GroupId::new(2));
+    let stranger = TcpListener::bind("127.0.0.1:0").unwrap();
+    stranger.set_nonblocking(true).unwrap();
+    let member = cluster.nodes[(holder + 1) % 3].address();
+    let endpoints = format!("{member},{}", stranger.local_addr().unwrap());
+    let run = |options: &[&str], pause_at: usize| {
+        let mut delete = margay(&["-e", &endpoints, "--timeout", "10s", "keyspace", "delete"]);
+        delete.arg("single").args(options);
+        let (delete, mut count) = (Verb::of(&cluster, delete), 0);
+        let status = eventually("the command ends", || {
+            if let Ok(_connection) = stranger.accept() {
+                count += 1;
+                if count == pause_at {
+                    cluster.nodes[holder].pause();
+                }
+            }
+            delete.ended().ok_or(count)
+        });
+        (status.code(), delete.printed(), count)
+    };
+    // Without --yes, the command ends after its survey.
+    let (_, _, count) = run(&[], 0);
+    let (code, said, _) = run(&["--yes"], count);
+    assert!(code == Some(4) && said.contains("M234"), "{count}: {said}");
+    cluster.nodes[holder].resume();
+    cluster.succeeds(&["health", "--wait"]);
     assert!(!cluster.succeeds(&["keyspace", "list"]).contains("single"));
 }

@@ -137,6 +137,13 @@ def comes_in(options: argparse.Namespace, directory: Path) -> str:
         same("imported", content, door.content())
         same_history("imported", Client(member.address, "root"), door, 100, content["revision"])
         works_on(door)
+        source = Client(member.address, "root")
+        member_id = source.call("maintenance/status")["header"]["member_id"]
+        source.call("maintenance/alarm", action="ACTIVATE", memberID=member_id, alarm="CORRUPT")
+        member.stop()
+        said = must_fail("a db with the alarm CORRUPT", margay, "--from", str(file), "--keyspace", "b", "--above", "0")
+        if "alarm CORRUPT" not in said:
+            raise Wrong(f"a db with the alarm CORRUPT is refused for another reason: {said}")
         return f"in at revision {content['revision']}"
 
 

@@ -144,7 +144,7 @@ fn a_copy_whose_group_has_two_voters_is_fenced_instead_of_leading() {
         assert_eq!(read(&mut world, 0, QueryLevel::Causal), None);
         assert_eq!(leader_of(&mut world, GROUP), None);
     }
-    assert_eq!(standing(&mut world, 0, GROUP), Some(Standing::Fenced));
+    assert_eq!(standing(&world, 0, GROUP), Some(Standing::Fenced));
 }
 
 /// With each restart the copy leads a higher term: a lower one than the group's, the same, and a higher one. Its log is

@@ -41,8 +41,9 @@ fn fence(plain: &str, count_min: usize) -> String {
     "`".repeat(count_min.max(longest.unwrap_or_default() + 1))
 }
 
-/// Replaces control characters, which include line breaks, with escapes.
-fn one_line(plain: &str) -> String {
+/// Replaces control characters, which include line breaks, with escapes. The charts of a page need this too, because
+/// XML cannot hold most of them.
+pub(crate) fn one_line(plain: &str) -> String {
     let escape = |it: char| match it.is_control() {
         true => it.escape_default().to_string(),
         false => it.to_string(),

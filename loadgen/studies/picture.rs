@@ -1,6 +1,7 @@
 //! Draws line charts of latency and throughput as SVG. The latency axis is logarithmic, because tail latencies are many
 //! times the median.
 
+use crate::reports::markdown::one_line;
 use crate::reports::report_text::{count, rounded};
 use plotters::coord::Shift;
 use plotters::coord::ranged1d::{AsRangedCoord, ValueFormatter};
@@ -141,7 +142,7 @@ impl Picture {
                 true => format!("{}: {name}", number + 1),
                 false => (*name).to_owned(),
             };
-            legend.draw(&Text::new(name, (x + 24, y), FONT))?;
+            legend.draw(&Text::new(one_line(&name), (x + 24, y), FONT))?;
         }
         Ok(area.present()?)
     }
@@ -217,7 +218,7 @@ impl Picture {
             .chain(limits.zip([0].into_iter().cycle()))
         {
             chart.draw_series(LineSeries::new(ends, BLACK))?;
-            let text = Text::new(label.clone(), (4, 4 + 16 * row), FONT);
+            let text = Text::new(one_line(label), (4, 4 + 16 * row), FONT);
             chart
                 .plotting_area()
                 .draw(&(EmptyElement::at(ends[0]) + text))?;
@@ -348,7 +349,7 @@ mod tests {
 
     fn svg(kind: ChartKind, points: &[(f64, f64)]) -> Option<String> {
         let lines = vec![Line {
-            name: "a<b".to_owned(),
+            name: "a<b\x1b".to_owned(),
             is_valid: true,
             points: points.to_vec(),
         }];
@@ -359,7 +360,13 @@ mod tests {
     fn a_picture_names_its_scales_lines_and_marks() {
         let svg = svg(ChartKind::Percentiles, &[(0.0, 300.0), (3.5, 61_000.0)]).unwrap();
         for words in [
-            "90 %", "99.99 %", "100 us", "100 ms", "a&lt;b", "knee", "</svg>",
+            "90 %",
+            "99.99 %",
+            "100 us",
+            "100 ms",
+            r"a&lt;b\u{1b}",
+            "knee",
+            "</svg>",
         ] {
             assert!(svg.contains(words), "{words} in {svg}");
         }

@@ -382,6 +382,10 @@ fn unconfirmed_failure(
     }
     failure
         .with("then", "what only the other nodes have is lost for good")
+        .with(
+            "beware",
+            "a lock whose grant is lost is free at once: wait until its holder's --ttl has passed",
+        )
         .remedy("repeat with --yes")
 }
 

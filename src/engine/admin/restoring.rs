@@ -107,7 +107,11 @@ impl Answer<KeyspaceRestore> for System {
     type Output<'a> = Option<KeyspaceRestored>;
 
     fn answer(&self, restore: KeyspaceRestore, _: &View) -> Option<KeyspaceRestored> {
-        self.answer_if_taken(&restore)
+        self.answer_if_taken(&restore).or_else(|| {
+            let was_used = self.eras.next_era_for(&restore.asked.name) > 0;
+            (restore.era == KeyspaceRestore::KEEPS_NUMBERS && was_used)
+                .then_some(KeyspaceRestored::EarlierEra)
+        })
     }
 }
 

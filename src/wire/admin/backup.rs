@@ -137,7 +137,8 @@ pub enum KeyspaceRestored {
     Answered(KeyspaceCreated),
     /// The cluster version is too old for a restore. The value is the version that is required.
     RulesNeeded(Rules),
-    /// The keyspace was already created for the same states, but in an earlier era than this request requires.
+    /// The keyspace was already created for the same states, but in an earlier era than this request requires. Or the
+    /// request has the era [`KeyspaceRestore::KEEPS_NUMBERS`], and a deleted keyspace may have had its name.
     EarlierEra,
     /// The keyspace was already created for the same states, but its keys are spread differently.
     OtherKeys,
@@ -301,6 +302,10 @@ impl BackupStep {
 }
 
 impl KeyspaceRestore {
+    /// The `era` of a request whose state goes on with its own numbers, as an import that keeps etcd's revision does.
+    /// Such a request is refused if an earlier keyspace of its name may have issued those numbers.
+    pub const KEEPS_NUMBERS: u32 = 0;
+
     /// Returns a request to create a keyspace for `states`, with all keys in its first group.
     #[must_use]
     pub const fn new(asked: KeyspaceCreate, era: u32, states: Vec<Option<u128>>) -> Self {

@@ -146,6 +146,17 @@ fn the_revision_is_kept_only_when_it_is_named_and_only_once() {
         revisions[0] == 208 && revisions[1..].iter().all(|it| *it > 1 << 40),
         "{revisions:?}"
     );
+
+    cluster.succeeds(&["keyspace", "delete", "etcd", "--yes"]);
+    let again = ["restore", "--from", &file, "--keep-revision", "208"];
+    for above in [&[][..], &["--above", "209"], &["--above", "now"]] {
+        let refused = cluster.operator(&[&again[..], above].concat());
+        assert!(
+            String::from_utf8_lossy(&refused.stderr).contains("M186"),
+            "{refused:?}"
+        );
+    }
+    cluster.succeeds(&[&again[..], &["--above", "208"]].concat());
 }
 
 #[test]
@@ -157,9 +168,8 @@ fn a_door_never_serves_a_store_that_has_given_its_revisions_to_other_changes() {
     let root = door.log_in("root", "root-secret");
     door.call_as(&root, "kv/put", &json!({"key": base64("a")}));
     cluster.succeeds(&["keyspace", "delete", "etcd", "--yes"]);
-    let both = cluster.operator(&[&restore[..], &["--above", "209"]].concat());
-    assert_eq!(both.status.code(), Some(2), "{both:?}");
-    cluster.succeeds(&restore);
+    // The operator is wrong: a client of the door has seen revision 209.
+    cluster.succeeds(&[&restore[..], &["--above", "0"]].concat());
     door.process.says("its revision is below 209");
     for _ in 0..2 {
         cluster.succeeds(&["kv", "put", "etcd", "b", "other"]);

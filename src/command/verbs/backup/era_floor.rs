@@ -135,6 +135,26 @@ pub(super) fn missing_floor_failure(origin: &str) -> Failure {
         .remedy("if that number is unknown: --above now, which waits for the next full hour")
 }
 
+/// Returns the error for `--keep-revision` without `--above`, if a keyspace called `name` has existed before.
+pub(super) fn used_name_failure(name: &str) -> Failure {
+    let reason = format!(
+        "a deleted keyspace {name} may have issued the revisions that follow --keep-revision"
+    );
+    refusal(&reason)
+        .remedy("if its clients have seen no later revision than this file has, add --above 0;")
+        .remedy("otherwise give --above N instead of --keep-revision, with the greatest revision that they have seen")
+}
+
+/// Fails if `--above` says that clients have seen a revision after `kept_revision`.
+pub(super) fn require_unseen(kept_revision: u64, above: Option<EraFloor>) -> Result<(), Failure> {
+    match above {
+        None => Ok(()),
+        Some(EraFloor::Number(seen)) if seen <= kept_revision => Ok(()),
+        Some(_) => Err(refusal("--above lies beyond --keep-revision")
+            .remedy("leave out --keep-revision, so that clients read their data again")),
+    }
+}
+
 fn refusal(reason: &str) -> Failure {
     Failure::new(Code::NumbersMayRepeat)
         .with("reason", reason)

@@ -2,6 +2,7 @@
 //! groups the saved state, and opens the groups for clients. If an interrupted restore has already created the
 //! keyspace, the job continues with that keyspace.
 
+use super::era_floor;
 use super::group_restore::{FillStage, GroupRestore};
 use super::manifest::SavedGroup;
 use super::nodes::{NodeConnections, is_deleted};
@@ -167,6 +168,9 @@ impl RestoreJob {
                 Err(self.refused(&refusal))
             }
             Ok(KeyspaceRestored::RulesNeeded(rules)) => Err(self.old_cluster_failure(rules)),
+            Ok(KeyspaceRestored::EarlierEra) if request.era == KeyspaceRestore::KEEPS_NUMBERS => {
+                Err(era_floor::used_name_failure(&request.asked.name))
+            }
             Ok(KeyspaceRestored::EarlierEra) => {
                 Err(self
                     .other_flags_failure("with lower versions and fences than --above asks for"))

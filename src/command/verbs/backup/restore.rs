@@ -95,7 +95,7 @@ pub(crate) struct Restore {
     #[arg(long, value_name = "N", value_parser = EraFloor::parse)]
     above: Option<EraFloor>,
     /// Keep the history of an etcd that was stopped at revision N
-    #[arg(long, value_name = "N", conflicts_with = "above")]
+    #[arg(long, value_name = "N")]
     keep_revision: Option<u64>,
     /// Accept a damaged replica, or a file that may lack data of etcd
     #[arg(long)]
@@ -309,6 +309,9 @@ impl Restore {
                     "a file of etcd is restored alone, and becomes one keyspace",
                 ));
             }
+            if let Some(revision) = self.keep_revision {
+                era_floor::require_unseen(revision, self.above)?;
+            }
             let nodes = NodeConnections::discover(globals)?;
             let (source, summary) =
                 import::read(console, &file, self.keep_revision, self.accept_loss)?;
@@ -373,7 +376,10 @@ impl Restore {
                 .unwrap_or(if keeps_replicas { saved_replicas } else { 0 }),
         };
         let saved_era = outlines().map(|it| it.era).max().unwrap_or(0);
-        let (era, min_era_of_earlier_run) = era_floor::era_and_minimum(self.above, saved_era)?;
+        let (era, mut min_era_of_earlier_run) = era_floor::era_and_minimum(self.above, saved_era)?;
+        if self.keep_revision.is_some() && self.above.is_none() {
+            min_era_of_earlier_run = KeyspaceRestore::KEEPS_NUMBERS;
+        }
         let state_hashes = sources.iter().map(|it| it.as_ref().map(|it| it.hash));
         let mut request = KeyspaceRestore::new(create, era, state_hashes.collect());
         request.spread = (keys == KeyLayout::Spread).then_some(Spread::Even);
@@ -399,7 +405,11 @@ fn require_capacity(jobs: &[&RestoreJob], map: &Map) -> Result<(), Failure> {
             needs.add_group(&usage, map, source.plain_bytes(), replicas.into());
         }
     }
-    needs.require_capacity(&usage, map)
+    let remedy =
+        "if you have just deleted a keyspace, its space returns within seconds: repeat the command";
+    needs
+        .require_capacity(&usage, map)
+        .map_err(|it| it.remedy(remedy))
 }
 
 /// Returns the warning about the groups that started empty because no backup contains them.

@@ -84,7 +84,7 @@ pub(super) const BEING_RESTORED: Explanation = Explanation {
 pub(super) const NUMBERS_MAY_REPEAT: Explanation = Explanation {
     meaning: "The data comes from another cluster or from etcd. If it was restored before, that restore has issued \
         versions, revisions and fences of which this cluster knows nothing. `--above now` is refused too if the \
-        backup's numbers are ahead of the clock.",
+        backup's numbers are ahead of the clock, and --keep-revision if a keyspace of that name was deleted here.",
     danger: "None: nothing was changed. With repeated numbers, a former holder of a lock would pass a check of its \
         fence, and a watch would skip changes.",
     done: "The command stopped before anything was created.",

@@ -28,6 +28,8 @@ class Proxy:
         """Starts it with the present addresses of the nodes."""
         self.stop(signal.SIGKILL)
         where = ["--listen", f"{HOST}:{self.port}", "--endpoints", self.hosts.endpoints(), "--timeout", "3s"]
+        # Its callers have no certificates, even if the cluster uses TLS.
+        where.append("--insecure")
         self.hosts.journal.say(f"start {self.words[0]}")
         for _ in attempts(lambda: f"{self.words[0]} does not start: {self.last_answer}", pause=0.1):
             # It ends if it finds no cluster in time.

@@ -1,6 +1,6 @@
 //! More than half of the nodes are lost, and an operator lets the groups continue.
 
-use crate::harness::{Cluster, Load, Shape, Verb, eventually};
+use crate::harness::{Cluster, Load, Shape, Verb, demand_logged, eventually};
 use margay_types::{GroupId, NodeId};
 use std::time::Duration;
 
@@ -202,4 +202,34 @@ fn one_command_through_one_endpoint_recovers_five_nodes_and_the_lost_ones_end() 
         cluster.nodes[place].spawn();
         assert_eq!(cluster.nodes[place].wait().code(), Some(20));
     }
+}
+
+/// The first run recovers only group 0. Its sole voter then restarts, and gives no map while it listens. Only that map
+/// names the group of which no replica is left.
+#[test]
+fn a_recovery_misses_no_group_while_its_survivor_listens() {
+    let mut cluster = Cluster::with_groups(1);
+    let create = "keyspace create single --machine map --replicas 1";
+    cluster.succeeds(&Vec::from_iter(create.split(' ')));
+    cluster.succeeds(&["health", "--wait"]);
+    let holder = cluster.leader(GroupId::new(2));
+    let (lost, survivor) = ([holder, (holder + 1) % 3], (holder + 2) % 3);
+    let named = lost
+        .map(|it| cluster.nodes[it].number().to_string())
+        .join(",");
+    lost.iter().for_each(|it| cluster.nodes[*it].kill());
+    let apply = ["recover", "apply", "--lost", &named, "--yes"];
+    eventually("group 0 is recovered", || {
+        let done = cluster.operator(&[&apply[..], &["0", "--lose-writes"]].concat());
+        let is_done = done.stdout.starts_with(b"group 0 continues");
+        is_done.then_some(()).ok_or(done)
+    });
+    cluster.nodes[survivor].kill();
+    cluster.nodes[survivor].start();
+    demand_logged(&cluster.nodes[survivor], "M230");
+    eventually("the command succeeds", || {
+        let done = cluster.operator_within(&[&apply[..], &["--all", "--empty"]].concat(), "3s");
+        done.status.success().then_some(()).ok_or(done)
+    });
+    cluster.succeeds(&["kv", "put", "single", "key", "value"]);
 }

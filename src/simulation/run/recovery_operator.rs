@@ -10,6 +10,7 @@ use crate::network::NetworkSlot;
 use crate::run::terminal::{PAUSE_NS, Terminal};
 use crate::world::world::ScheduledAction;
 use margay_engine::admin::recovery::decisions::{Decision, RecoveryPlanner};
+use margay_engine::codes::Code;
 use margay_types::{Ballot, GroupId, NodeId, Random, Stamp};
 use margay_wire::admin::{
     GroupsCountOn, KnownNodesRequest, MapRequest, NodeChange, NodeChangeRequest, NodeInfoRequest,
@@ -146,8 +147,20 @@ impl RecoveryOperator<'_> {
                 continue;
             };
             let table = self.terminal.ask(node, &KnownNodesRequest).await?;
-            answers.push((info, self.terminal.ask(node, &MapRequest).await.ok(), table));
+            let mut map = self.terminal.ask(node, &MapRequest).await.ok();
             let status = self.terminal.ask(node, &status).await?;
+            // A sole voter of group 0 gives no map while it listens, and may have stopped listening only just now.
+            if map.is_none() {
+                if status
+                    .health
+                    .iter()
+                    .any(|it| it.code == Code::SoleVoterListens.number())
+                {
+                    return Err(format!("node {} still listens", node[0]));
+                }
+                map = self.terminal.ask(node, &MapRequest).await.ok();
+            }
+            answers.push((info, map, table));
             groups.extend(status.groups.iter().map(|it| it.group));
         }
         let slots = 0..self.terminal.world.borrow().nodes.len();

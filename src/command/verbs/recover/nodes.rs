@@ -6,11 +6,14 @@
 use crate::cluster::node_tables::fetch_table;
 use crate::cluster::{NamedNode, endpoint_failure, in_parallel, retry};
 use crate::terminal::Globals;
-use margay_client::operator::{Deadline, OperatorError, ask, ask_cluster};
+use margay_client::operator::{Deadline, OperatorError, PAUSE, ask, ask_cluster};
 use margay_engine::admin::recovery::Nodes;
 use margay_engine::codes::{Code, Failure};
 use margay_types::{GroupId, NodeId, Rules};
-use margay_wire::admin::{MapRequest, NodeInfoRequest, ReplicaRole, StatusRequest, UpgradeRequest};
+use margay_wire::Refusal;
+use margay_wire::admin::{
+    Map, MapRequest, NodeInfoRequest, ReplicaRole, StatusRequest, UpgradeRequest,
+};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -59,8 +62,8 @@ pub(super) fn find(globals: &Globals) -> Result<Nodes, Failure> {
                 Err(error) => return tls_failure(error).map(Err),
             };
             let table = fetch_table(address, node_deadline).ok().flatten();
-            let map = ask(address, &MapRequest, node_deadline).ok();
-            Some(Ok((address.clone(), info, map, table)))
+            let map = fetch_map(address, node_deadline, globals.timeout());
+            Some(map.map(|map| (address.clone(), info, map, table)))
         });
         for found in found.into_iter().flatten() {
             let (address, info, map, table) = found?;
@@ -78,6 +81,39 @@ pub(super) fn find(globals: &Globals) -> Result<Nodes, Failure> {
         Err(error) if nodes.up.is_empty() => Err(endpoint_failure(error)),
         Ok(_) | Err(_) => Ok(nodes),
     }
+}
+
+/// Asks a node for its map. Returns `None` if it gives none, for example because it has no replica of group 0.
+///
+/// A sole voter of group 0 gives no map while it listens after a restart. Without the map, a recovery would miss the
+/// groups of which no replica is left. So this function waits for up to `timeout`, and fails if the node still listens.
+fn fetch_map(address: &str, deadline: Deadline, timeout: Duration) -> Result<Option<Map>, Failure> {
+    match ask(address, &MapRequest, deadline) {
+        Err(error) if error.refusal().is_some_and(Refusal::is_transient) => {}
+        answer => return Ok(answer.ok()),
+    }
+    let request = StatusRequest {
+        from_group: GroupId::SYSTEM,
+        groups_max: 1,
+    };
+    let is_listening = || {
+        let status = ask(address, &request, Deadline::after(timeout));
+        status.is_ok_and(|it| {
+            it.health
+                .iter()
+                .any(|it| it.code == Code::SoleVoterListens.number())
+        })
+    };
+    if retry(Deadline::after(timeout), PAUSE, is_listening, |it| *it) {
+        return Err(Failure::new(Code::TimedOut)
+            .with("node", address)
+            .with(
+                "reason",
+                "it has just restarted, and listens for other members",
+            )
+            .remedy("repeat the command in a few seconds"));
+    }
+    Ok(ask(address, &MapRequest, Deadline::after(timeout)).ok())
 }
 
 /// Discovers the nodes like `find`. Then waits up to `CREATION_TIMEOUT` for the nodes to create the replicas that the

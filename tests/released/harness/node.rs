@@ -41,6 +41,11 @@ impl Node {
 
     /// Starts it, and waits until it answers.
     pub(crate) fn start(&mut self, version: Version) {
+        // The first release refuses a directory with a file that it does not know (M112). Later ones only warn.
+        let marker = self.data().join("reserves-checkpoints");
+        if version.is_first() && marker.exists() {
+            std::fs::remove_file(marker).expect("it is ours");
+        }
         self.0.set_binary(version.server());
         self.0.start();
     }

@@ -144,6 +144,8 @@ def comes_in(options: argparse.Namespace, directory: Path) -> str:
         said = must_fail("a db with the alarm CORRUPT", margay, "--from", str(file), "--keyspace", "b", "--above", "0")
         if "alarm CORRUPT" not in said:
             raise Wrong(f"a db with the alarm CORRUPT is refused for another reason: {said}")
+        # Leaving the block checks that all members run.
+        member.start()
         return f"in at revision {content['revision']}"
 
 

@@ -207,11 +207,25 @@ fn no_process_of_a_command_outlives_its_protection() {
     let mut deleted = lock(&cluster, "c --ttl 10m", job);
     deleted.says("job ");
     let since = now();
-    cluster.succeeds(&["keyspace", "delete", "locks", "--yes"]);
+    cluster.succeeds(&["keyspace", "delete", "locks", "--yes", "--no-wait"]);
     deleted.demand_exit(6);
     assert!(since.elapsed() < Duration::from_secs(40));
     deleted.says("was ended");
     demand_ended(&deleted);
+}
+
+#[test]
+fn a_deletion_outlasts_a_holder_that_cannot_learn_of_it() {
+    let cluster = Cluster::one_with_locks();
+    let holder = lock(&cluster, "a --ttl 4s", "echo held; exec sleep 300");
+    holder.says("held");
+    holder.signal(Signal::STOP);
+    let since = now();
+    cluster.succeeds(&["keyspace", "delete", "locks", "--yes"]);
+    let waited = since.elapsed();
+    holder.signal(Signal::CONT);
+    assert!(waited >= Duration::from_secs(4), "{waited:?}");
+    assert_eq!(holder.wait().code(), Some(6));
 }
 
 #[test]

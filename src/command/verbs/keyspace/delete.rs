@@ -8,6 +8,7 @@
 //! Some groups cannot commit that entry, for example because their disks are full, or because they still wait for a
 //! backup. For those, the command succeeds only once most voters have removed their replicas.
 
+use super::holders::Holders;
 use super::report::ReportKeyspace;
 use super::sealing::seal;
 use crate::cluster::{
@@ -46,6 +47,10 @@ pub(super) struct Delete {
     /// Accept that most voters of a group are away, and may go on serving it
     #[arg(long)]
     without_quorum: bool,
+
+    /// Accept that clients may still rely on their locks when the command ends
+    #[arg(long)]
+    no_wait: bool,
 }
 
 /// The JSON output, which describes the keyspace that was deleted, or would be deleted with `--yes`.
@@ -77,16 +82,12 @@ impl Delete {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
         let deadline = globals.deadline();
         let endpoints = globals.addresses();
-        let time_left = || deadline.left().unwrap_or_default();
-        let list = operator::keyspace_list(&endpoints, time_left()).map_err(endpoint_failure)?;
+        let list =
+            operator::keyspace_list(&endpoints, globals.timeout()).map_err(endpoint_failure)?;
         let mut keyspaces = list.keyspaces.into_iter();
         let Some(keyspace) = keyspaces.find(|known| known.name == self.name) else {
             console.result(&Report::absent(), |_| self.absent_text());
             return Ok(Exit::Done);
-        };
-        let request = KeyspaceDelete {
-            name: keyspace.name.clone(),
-            created: keyspace.created,
         };
         // Group 0 may just be electing a leader, which its followers then learn a moment later.
         let snapshot = retry(
@@ -97,7 +98,7 @@ impl Delete {
         )?;
         let contact = self.require_contact(&snapshot, &keyspace);
         let groups = groups_of(&snapshot, &keyspace);
-        let mut report = Report::of(keyspace, &snapshot);
+        let mut report = Report::of(keyspace.clone(), &snapshot);
         if !self.yes {
             console.result(&report, text);
             let consequence = "only a backup can bring its data back";
@@ -109,39 +110,56 @@ impl Delete {
         }
         contact?;
         let sealed = seal(&snapshot, &groups, deadline.share(2));
-        match operator::keyspace_delete(&endpoints, &request, time_left())
+        let mut holders = match self.no_wait {
+            true => Holders::default(),
+            false => Holders::ask(globals, &snapshot, &keyspace.machine, &groups, deadline),
+        };
+        // Waiting here keeps the name taken. But a group that is not sealed renews its sessions until it is removed.
+        if sealed.len() == groups.len() {
+            holders.wait(console);
+        }
+        let deadline = globals.deadline();
+        self.commit_deletion(globals, keyspace)?;
+        report.deleted = true;
+        let could_serve = |pending: &[PendingNode]| {
+            let is_pending = |node: NodeId| pending.iter().any(|it| it.node == node.number());
+            let mut unsealed = groups.iter().filter(|it| !sealed.contains(&it.group));
+            !self.without_quorum && unsealed.any(|it| !has_quorum_without(it, is_pending))
+        };
+        let wait = |deadline| wait_for_removal(&snapshot, &groups, deadline);
+        report.pending_nodes = wait(deadline.at_most(REMOVAL_TIMEOUT));
+        if could_serve(&report.pending_nodes) {
+            report.pending_nodes = wait(deadline);
+        }
+        holders.wait(console);
+        console.result(&report, text);
+        match could_serve(&report.pending_nodes) {
+            true => Err(self.removal_unconfirmed()),
+            false => Ok(Exit::Done),
+        }
+    }
+
+    /// Commits the deletion in group 0.
+    fn commit_deletion(&self, globals: &Globals, keyspace: Keyspace) -> Result<(), Failure> {
+        let request = KeyspaceDelete {
+            name: keyspace.name,
+            created: keyspace.created,
+        };
+        match operator::keyspace_delete(&globals.addresses(), &request, globals.timeout())
             .map_err(endpoint_failure)?
         {
             // `Gone` means that an earlier attempt succeeded but its answer was lost, or that another operator has just
             // deleted the keyspace. In both cases the data that this command has listed is deleted.
-            KeyspaceDeleted::Deleted(_) | KeyspaceDeleted::Gone => {
-                report.deleted = true;
-                let could_serve = |pending: &[PendingNode]| {
-                    let is_pending =
-                        |node: NodeId| pending.iter().any(|it| it.node == node.number());
-                    let mut unsealed = groups.iter().filter(|it| !sealed.contains(&it.group));
-                    !self.without_quorum && unsealed.any(|it| !has_quorum_without(it, is_pending))
-                };
-                let wait = |deadline| wait_for_removal(&snapshot, &groups, deadline);
-                report.pending_nodes = wait(deadline.at_most(REMOVAL_TIMEOUT));
-                if could_serve(&report.pending_nodes) {
-                    report.pending_nodes = wait(deadline);
-                }
-                console.result(&report, text);
-                if could_serve(&report.pending_nodes) {
-                    return Err(self.removal_unconfirmed());
-                }
-            }
+            KeyspaceDeleted::Deleted(_) | KeyspaceDeleted::Gone => Ok(()),
             KeyspaceDeleted::RulesNeeded(rules) => {
                 let reason =
                     format!("to delete it needs rules {rules}, but older ones are in force");
                 let failure = refused::keyspace(&self.name).because(reason);
-                return Err(failure.remedy(
+                Err(failure.remedy(
                     "margay upgrade finalize   puts them in force once all nodes run the new version",
-                ));
+                ))
             }
         }
-        Ok(Exit::Done)
     }
 
     /// Refuses unless most voters of each group are on nodes that answer and that know a leader of group 0. Those nodes

@@ -6,6 +6,7 @@ mod cores;
 mod create;
 mod delete;
 mod described_options;
+mod holders;
 mod list;
 mod options;
 mod options_update;

@@ -186,17 +186,24 @@ fn incomplete_backups_push_no_complete_one_out() {
     assert!(said.1.contains(warning), "{said:?}");
     assert!(later.exists() && unnamed.exists());
 
-    cluster.succeeds(&["keyspace", "delete", "kv", "--yes"]);
-    cluster.succeeds(&["keyspace", "create", "kv", "--machine", "map"]);
-    let (_, said) = keep(1);
+    let recreate = || {
+        cluster.succeeds(&["keyspace", "delete", "kv", "--yes"]);
+        cluster.succeeds(&["keyspace", "create", "kv", "--machine", "map"]);
+        keep(1).1
+    };
+    let said = recreate();
+    assert!(said.contains("last backup of a deleted keyspace"), "{said}");
+    assert!(!said.contains("goes now"), "{said}");
+    assert_eq!(names(&folder).len(), 3);
+    let said = recreate();
     assert!(said.contains("of the deleted keyspace kv goes"), "{said}");
-    assert_eq!(names(&folder).len(), 2);
+    assert_eq!(names(&folder).len(), 3);
     for name in ["kv", "other"] {
         cluster.succeeds(&["keyspace", "delete", name, "--yes"]);
     }
     let (_, said) = keep(1);
     assert!(said.contains("this one has no keyspace"), "{said}");
-    assert_eq!(names(&folder).len(), 3);
+    assert_eq!(names(&folder).len(), 4);
 }
 
 #[test]

@@ -39,7 +39,8 @@ pub(super) fn remove_leftovers(console: &Console, folder: &Path) {
 ///
 /// A backup is *good* if it is finished, matches its hashes, and has no defect (see `defect_of`). Only backups older
 /// than the retained good ones are deleted. Even then, the newest good backup of one moment stays, and so does a
-/// stopped node's backup that has a group that the newer backups lack.
+/// backup that has a group that the newer backups lack. For a running cluster, at most `count` backups stay for that
+/// last reason. Otherwise a keyspace that is recreated every day would keep all backups.
 ///
 /// Deletes nothing if `newest` itself has a defect. Backups that `validate_older` rejects are neither counted nor
 /// deleted.
@@ -56,7 +57,7 @@ pub(super) fn prune(
     }
     let (mut deleted, mut failure, mut kept_count) = (Vec::new(), None, 1);
     let mut covered: BTreeSet<_> = groups_of(newest.1).collect();
-    let mut has_one_moment = newest.1.one_moment;
+    let (mut has_one_moment, mut last_of_deleted_count) = (newest.1.one_moment, 0);
     for (path, other) in older_backups(console, newest)?.into_iter().rev() {
         let uncovered: BTreeSet<_> = groups_of(&other)
             .filter(|it| !covered.contains(it))
@@ -65,6 +66,8 @@ pub(super) fn prune(
         // A group that the newer backups of a stopped node lack may still exist, and merely have moved to another node.
         let reason_to_retain = if other.stopped_node.is_some() && !uncovered.is_empty() {
             Some("it has a group that the newer ones lack")
+        } else if last_of_deleted_count < count && !uncovered.is_empty() {
+            Some("it is the last backup of a deleted keyspace")
         } else {
             (is_good && other.one_moment && !has_one_moment)
                 .then_some("it is the newest of one moment")
@@ -74,6 +77,7 @@ pub(super) fn prune(
                 continue;
             } else if let Some(reason) = reason_to_retain.filter(|_| kept_count >= count) {
                 warn_not_counted(console, &path, reason);
+                last_of_deleted_count += usize::from(!uncovered.is_empty());
             } else if is_good {
                 kept_count += 1;
             }

@@ -233,14 +233,21 @@ fn a_node_whose_state_does_not_fit_refuses_a_restore_starts_and_deletes() {
         "{said}"
     );
 
+    // The room may return while the command waits.
+    let restore = ["restore", "--from", text(&backup), "--keyspace", "large"];
+    let mut restore = Verb::start(&cluster, &[&restore[..], &["--as", "trial"]].concat());
+    restore.says("the nodes lack room");
+    cluster.succeeds(&["keyspace", "delete", "large", "--yes"]);
+    restore.demand_exit(0);
+
     cap(&mut cluster, 210);
     cluster.succeeds(&["kv", "put", "small", "a", "b"]);
     let said = refusal(&cluster, &["health"]);
     assert!(
-        said.contains("M256") && said.contains("keyspace large"),
+        said.contains("M256") && said.contains("keyspace trial"),
         "{said}"
     );
-    cluster.succeeds(&["keyspace", "delete", "large", "--yes"]);
+    cluster.succeeds(&["keyspace", "delete", "trial", "--yes"]);
     cluster.succeeds(&["health", "--wait"]);
 }
 

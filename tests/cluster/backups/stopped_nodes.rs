@@ -119,3 +119,42 @@ fn a_damaged_node_is_saved_as_far_as_it_can_be_read() {
     cluster.succeeds(&[&restore[..], &["--accept-loss"]].concat());
     assert_eq!(cluster.succeeds(&["kv", "get", "kv", "key"]), "intact");
 }
+
+#[test]
+fn a_node_that_missed_a_deletion_does_not_bring_the_keyspace_back() {
+    let mut old = formed(3);
+    let create = |it: &Cluster, name, value| {
+        it.succeeds(&["keyspace", "create", name, "--machine", "map"]);
+        it.succeeds(&["kv", "put", name, "key", value]);
+    };
+    create(&old, "gone", "old");
+    create(&old, "again", "old");
+    old.succeeds(&[
+        "backup",
+        "create",
+        "--to",
+        text(&old.directory().join("live")),
+    ]);
+    for group in 0..3 {
+        old.demand_agreement(margay_types::GroupId::new(group));
+    }
+    old.nodes[0].kill();
+    for name in ["gone", "again"] {
+        old.succeeds(&["keyspace", "delete", name, "--yes"]);
+    }
+    create(&old, "again", "new");
+    let backups = ["stale", "fresh"].map(|name| old.directory().join(name));
+    old.nodes[1].kill();
+    for (node, to) in old.nodes.iter().zip(&backups) {
+        let create = ["backup", "create", "--data", text(node.data())];
+        demand(&run(&[&create[..], &["--to", text(to)]].concat()), 0, &[]);
+    }
+    let new = formed(1);
+    let [stale, fresh] = backups.each_ref().map(|it| text(it));
+    let restore = ["restore", "--from", stale, "--from", fresh, "--above", "0"];
+    demand(&new.operator(&restore), 0, &["keyspace gone", "is skipped"]);
+    assert!(!new.succeeds(&["keyspace", "list"]).contains("gone"));
+    assert_eq!(new.succeeds(&["kv", "get", "again", "key"]), "new");
+    new.succeeds(&[&restore[..], &["--keyspace", "gone"]].concat());
+    assert_eq!(new.succeeds(&["kv", "get", "gone", "key"]), "old");
+}

@@ -59,6 +59,10 @@ pub(super) struct Manifest {
     /// node. Also absent if reading them failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) cluster_data: Option<ClusterData>,
+    /// The keyspaces that a stopped node knew as deleted, each as its creation index and the id of its first group.
+    /// Another node may have missed the deletion, and so still have saved the keyspace.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) deleted: Vec<(u64, u32)>,
 }
 
 /// The data that a cluster stores in addition to its keyspaces.
@@ -155,7 +159,17 @@ impl Manifest {
             why_one_by_one: None,
             chosen: Vec::new(),
             cluster_data: None,
+            deleted: Vec::new(),
         }
+    }
+
+    /// Returns whether the node of this backup knew `keyspace` of `cluster` as deleted.
+    pub(super) fn knows_as_deleted(&self, cluster: &str, keyspace: &SavedKeyspace) -> bool {
+        let origin = keyspace
+            .all_groups
+            .first()
+            .map(|it| (keyspace.created, *it));
+        self.cluster == cluster && origin.is_some_and(|it| self.deleted.contains(&it))
     }
 
     /// Returns the time at which the backup was taken, in seconds since the Unix epoch.

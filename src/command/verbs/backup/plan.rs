@@ -26,20 +26,40 @@ pub(super) struct KeyspaceBackup {
 
 /// Reads the manifests of the backups, and returns the keyspaces in `names`, or all keyspaces if `names` is empty. A
 /// keyspace that occurs in several backups is returned once, with the states from all of them.
+///
+/// A keyspace that one of the stopped nodes knew as deleted is skipped, unless `names` has it and no other keyspace has
+/// taken its name.
 pub(super) fn collect_keyspaces(
     directories: &[PathBuf],
     names: &[String],
     pacer: &Pacer<'_>,
 ) -> Result<Vec<KeyspaceBackup>, Failure> {
     let (mut merged, mut skipped_names) = (Vec::<KeyspaceBackup>::new(), Vec::new());
-    for directory in directories {
-        let manifest = Manifest::read(directory)?;
+    let manifests = directories.iter().map(|it| Manifest::read(it));
+    let manifests = manifests.collect::<Result<Vec<_>, _>>()?;
+    let is_deleted = |of: &Manifest, keyspace: &SavedKeyspace| {
+        (manifests.iter()).any(|it| it.knows_as_deleted(&of.cluster, keyspace))
+    };
+    let is_in_use = |name: &str| {
+        let has_name =
+            |of: &Manifest| (of.keyspaces.iter()).any(|it| it.name == name && !is_deleted(of, it));
+        manifests.iter().any(has_name)
+    };
+    for (directory, manifest) in directories.iter().zip(&manifests) {
         for omission in manifest.left_out.iter().filter(|_| names.is_empty()) {
             pacer.note(&format!("note: {} lacks {omission}", directory.display()));
         }
-        for mut keyspace in manifest.keyspaces {
+        for mut keyspace in manifest.keyspaces.iter().cloned() {
             if !names.is_empty() && !names.contains(&keyspace.name) {
                 skipped_names.push(keyspace.name);
+                continue;
+            } else if is_deleted(manifest, &keyspace)
+                && (names.is_empty() || is_in_use(&keyspace.name))
+            {
+                let (directory, name) = (directory.display(), keyspace.name);
+                pacer.note(&format!(
+                    "note: keyspace {name} of {directory} is skipped, because it was deleted"
+                ));
                 continue;
             }
             let states = keyspace
@@ -102,7 +122,7 @@ impl KeyspaceBackup {
             let reason = format!("{} has another keyspace of this name", directory.display());
             return Err(self
                 .unfit_failure(&reason)
-                .remedy("name only one of these backups"));
+                .remedy("name only one of these backups, or choose keyspaces with --keyspace"));
         }
         match (own.keys, theirs.keys) {
             (Some(_), _) => {}

@@ -22,10 +22,11 @@ use super::plan::{self, KeyspaceBackup};
 use super::source::Source;
 use super::stream;
 use crate::cluster::services::taken_port_warning;
-use crate::cluster::{CapacityNeeds, MachineOffers, Usage};
+use crate::cluster::{CapacityNeeds, MachineOffers, Usage, retry};
 use crate::terminal::{Console, Globals, Outcome, argument_value, counted, rough_size};
 use crate::verbs::keyspace::{alter_restored, check_options};
 use clap::Args;
+use margay_client::operator::Deadline;
 use margay_engine::codes::{Code, Exit, Failure, program};
 use margay_engine::limits::REPLICAS_DEFAULT;
 use margay_json::Catalog;
@@ -36,6 +37,13 @@ use margay_wire::admin::{Intent, Keyspace, KeyspaceCreate, Map, Spread};
 use serde::Serialize;
 use std::ffi::OsString;
 use std::path::PathBuf;
+use std::time::Duration;
+
+/// How long a restore waits for room. The nodes take a few seconds to free the room of a deleted keyspace.
+const ROOM_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The pause between two checks for room.
+const ROOM_PAUSE: Duration = Duration::from_millis(250);
 
 /// Make keyspaces from a backup, or from a snapshot of etcd
 #[derive(Args, Debug)]
@@ -211,7 +219,7 @@ impl Restore {
             .filter(|(_, it)| it.is_none())
             .map(|(job, _)| job);
         let new_jobs: Vec<&RestoreJob> = new_jobs.collect();
-        require_capacity(&new_jobs, &nodes.map)?;
+        await_capacity(&new_jobs, &nodes.map, &pacer)?;
         if !self.any_moment && !new_jobs.is_empty() {
             moment::require_one_moment(jobs.iter().flat_map(|it| it.sources.iter().flatten()))?;
         }
@@ -393,6 +401,20 @@ impl Restore {
     }
 }
 
+/// Fails if the keyspaces do not seem to fit into the cluster within `ROOM_TIMEOUT`.
+fn await_capacity(jobs: &[&RestoreJob], map: &Map, pacer: &Pacer<'_>) -> Result<(), Failure> {
+    let check = || require_capacity(jobs, map);
+    check().or_else(|_| {
+        pacer.note("the nodes lack room; waiting in case they are freeing a deleted keyspace");
+        retry(
+            Deadline::after(ROOM_TIMEOUT),
+            ROOM_PAUSE,
+            check,
+            Result::is_err,
+        )
+    })
+}
+
 /// Fails if the keyspaces do not seem to fit into the cluster. This is an estimate: it assigns each group in turn to
 /// the nodes with the most remaining capacity, but the cluster may place the groups differently.
 fn require_capacity(jobs: &[&RestoreJob], map: &Map) -> Result<(), Failure> {
@@ -405,11 +427,7 @@ fn require_capacity(jobs: &[&RestoreJob], map: &Map) -> Result<(), Failure> {
             needs.add_group(&usage, map, source.plain_bytes(), replicas.into());
         }
     }
-    let remedy =
-        "if you have just deleted a keyspace, its space returns within seconds: repeat the command";
-    needs
-        .require_capacity(&usage, map)
-        .map_err(|it| it.remedy(remedy))
+    needs.require_capacity(&usage, map)
 }
 
 /// Returns the warning about the groups that started empty because no backup contains them.

@@ -19,7 +19,7 @@ use margay_engine::storage::recovery::GroupStatus;
 use margay_machine::{Host, LiveEntry, LiveSet, Registry, guard};
 use margay_types::{GroupId, Index, OperationId};
 use margay_wire::admin::system::{Directory, DirectoryAnswer, SpreadKeyspaces, SystemQuery};
-use margay_wire::admin::{KeyspaceSlots, decode};
+use margay_wire::admin::{CensusRequest, KeyspaceSlots, Origin, decode, encode};
 use margay_wire::genesis::NAME_BYTES_MAX;
 
 /// Saves the node's replicas of the keyspaces in `names`, or of all keyspaces if `names` is empty. Returns the manifest
@@ -166,26 +166,33 @@ struct ClusterMetadata {
     directory: DirectoryAnswer,
     /// The keyspaces whose keys are spread over several groups, each with its assignment of key slots to groups.
     spread: Vec<KeyspaceSlots>,
+    /// The groups of the most recently deleted keyspaces.
+    deleted: Vec<Origin>,
 }
 
 impl ClusterMetadata {
     /// Queries the state machine of group 0, which runs in `host`. Returns `None` if it cannot list the keyspaces.
     fn of(host: &Host) -> Option<Self> {
-        fn ask<Q: SystemQuery>(host: &Host) -> Option<Q::Output> {
-            let mut output = Vec::new();
-            host.answer(Q::OPERATION, &[], None, &mut output).ok()?;
+        fn ask<Q: SystemQuery>(host: &Host, query: &Q) -> Option<Q::Output> {
+            let (mut input, mut output) = (Vec::new(), Vec::new());
+            encode(&mut input, query).ok()?;
+            host.answer(Q::OPERATION, &input, None, &mut output).ok()?;
             decode("answer of group 0", &output).ok()
         }
+        let census = ask(host, &CensusRequest { known: None }).flatten();
         Some(Self {
-            directory: ask::<Directory>(host)?,
-            spread: ask::<SpreadKeyspaces>(host).unwrap_or_default(),
+            directory: ask(host, &Directory)?,
+            spread: ask(host, &SpreadKeyspaces).unwrap_or_default(),
+            deleted: census.unwrap_or_default().deleted,
         })
     }
 
     /// Completes the manifest's entry for each saved keyspace that group 0 knows, with the full list of groups, the key
     /// layout and the number of replicas. If `names` is empty, also lists in `manifest.left_out` each keyspace that has
-    /// no saved group.
+    /// no saved group. Also records the deleted keyspaces.
     fn fill_in(&self, manifest: &mut Manifest, names: &[String]) {
+        let origin = |it: &Origin| (it.created.number(), it.first.number());
+        manifest.deleted = self.deleted.iter().map(origin).collect();
         for known in &self.directory.keyspaces {
             let all_groups: Vec<u32> = known.groups.iter().map(|it| it.number()).collect();
             let saved = manifest.keyspaces.iter_mut().find(|it| {

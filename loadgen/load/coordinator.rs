@@ -121,6 +121,7 @@ fn assignments(cluster: &Cluster, options: &Run) -> Vec<Assignment> {
                 .iter()
                 .map(|it| (*it, members(*it)))
                 .collect(),
+            slots: cluster.slots().cloned(),
             options,
         }
     };

@@ -4,8 +4,7 @@
 //! all of the thread's clients in the group. No other thread writes these keys, so the thread knows every change to
 //! them.
 //!
-//! A thread numbers its keys from 0. The name of a key also depends on the number of the thread, and on the generator's
-//! part of the load, so the names of different threads and generators never collide.
+//! A thread numbers its keys from 0, and `KeyNames` gives them their names.
 //!
 //! Each value begins with a 64-bit *stamp* that identifies its put. The lower half is the number of the key, and the
 //! upper half counts the thread's puts.
@@ -20,9 +19,11 @@
 //! ```
 
 use crate::checks::versions::{KeyVersions, PutResult, ReadResult};
+use crate::failure::Failure;
+use crate::load::key_names::KeyNames;
 use crate::load::queues::submit;
 use crate::options::Run;
-use crate::plan::keys::{KeyFormatter, KeySampler};
+use crate::plan::keys::KeySampler;
 use crate::plan::workload::{Kind, Workload, mix};
 use margay_client::protocol::Question;
 use margay_client::{Outcome, Protocol, QueryKey, SessionKey};
@@ -30,6 +31,7 @@ use margay_machine::{Decode, Encode, Query};
 use margay_resources::kv::{self, Kv};
 use margay_resources::map::{self, Map};
 use margay_types::GroupId;
+use margay_wire::admin::Slots;
 use margay_wire::client::QueryLevel;
 use std::collections::{BTreeSet, VecDeque};
 
@@ -70,10 +72,7 @@ struct Share {
 pub(crate) struct KeyLoad {
     phase: Phase,
     is_kv: bool,
-    /// The thread's key `n` has the number `name_offset + n * name_stride` among the keys of all generators.
-    name_offset: u32,
-    name_stride: u32,
-    names: KeyFormatter,
+    names: KeyNames,
     /// Generates the value that belongs to a stamp.
     values: Workload,
     /// What the answers have shown about each key, indexed by the key's number.
@@ -89,9 +88,14 @@ pub(crate) struct KeyLoad {
 
 impl KeyLoad {
     /// Creates the state for one thread. `groups[i]` is the group of the thread's client `i`.
-    pub(crate) fn new(options: &Run, thread: u16, groups: &[GroupId], seed: u64) -> Self {
+    pub(crate) fn new(
+        options: &Run,
+        thread: u16,
+        groups: &[GroupId],
+        slots: Option<&Slots>,
+        seed: u64,
+    ) -> Result<Self, Failure> {
         let (target, threads) = (&options.target, (thread.into(), options.threads().into()));
-        let part = options.part();
         let distinct = Vec::from_iter(BTreeSet::from_iter(groups));
         let split_evenly =
             |total: u32, (at, parts): (u32, u32)| total / parts + u32::from(at < total % parts);
@@ -108,21 +112,25 @@ impl KeyLoad {
             }
         };
         let client = |group| (distinct.partition_point(|it| *it < group), VecDeque::new());
-        Self {
+        let shares: Vec<Share> = (0..parts).map(share).collect();
+        let mut names = KeyNames::new(options, thread);
+        if let Some(slots) = slots {
+            let numbers = shares.iter().map(|it| it.first..it.first + it.count);
+            names.route(slots, distinct.iter().map(|it| **it).zip(numbers).collect())?;
+        }
+        Ok(Self {
             phase: Phase::Fill,
             is_kv: target.is_kv(),
-            name_offset: threads.0 * u32::from(part.count) + u32::from(part.number - 1),
-            name_stride: threads.1 * u32::from(part.count),
-            names: KeyFormatter::new(target.key_bytes()),
+            names,
             values: Workload::new(options.size, 0.0, seed)
                 .with_incompressible(options.incompressible),
             versions: vec![KeyVersions::default(); own_key_count as usize],
-            shares: (0..parts).map(share).collect(),
+            shares,
             clients: groups.iter().map(client).collect(),
             put_count: 0,
             counts: (0, 0),
             scratch: Vec::new(),
-        }
+        })
     }
 
     pub(crate) fn begin_phase(&mut self, phase: Phase) {
@@ -170,7 +178,7 @@ impl KeyLoad {
         let stamp = u64::from(self.put_count) << 32 | u64::from(number);
         self.scratch.clear();
         self.values.write_payload(0, stamp, &mut self.scratch);
-        let key = self.names.of(self.name_offset + number * self.name_stride);
+        let key = self.names.of(number);
         let value = &self.scratch[..];
         match self.is_kv {
             true => submit::<Kv, _>(to, &kv::Txn::put(key, value)),
@@ -200,7 +208,7 @@ impl KeyLoad {
             key: number,
             min_version: self.versions[number as usize].newest() * u64::from(is_linearizable),
         };
-        let key = self.names.of(self.name_offset + number * self.name_stride);
+        let key = self.names.of(number);
         let query = if self.is_kv {
             question.operation = <kv::Range<'_> as Query<Kv>>::OPERATION;
             protocol.ask(question, |out| {
@@ -261,7 +269,7 @@ impl KeyLoad {
             Ok(false) | Err(_) => self.counts.1 += 1,
         }
         result.map_err(|rule| {
-            let key = self.names.of(self.name_offset + key * self.name_stride);
+            let key = self.names.of(key);
             (rule, key.escape_ascii().to_string())
         })
     }

@@ -13,6 +13,7 @@
 //! | `client_states` | tracks the operations in flight, and handles their answers |
 //! | `queues` | chooses the commands for the state machine `queue` |
 //! | `keys` | chooses the operations for the state machines `map` and `kv` |
+//! | `key_names` | names the keys |
 //! | `passes` | fills the keys before the load, and reads them back afterwards |
 //! | `measure` | decides what is recorded, and when the measurement ends |
 //! | `results` | builds a report from the measurements and the resource usage |
@@ -20,6 +21,7 @@
 pub(crate) mod client_states;
 pub(crate) mod coordinator;
 pub(crate) mod issue;
+pub(crate) mod key_names;
 pub(crate) mod keys;
 pub(crate) mod measure;
 pub(crate) mod pacer;

@@ -21,6 +21,7 @@ use margay_client::{Outcome, Protocol, SessionKey};
 use margay_machine::{Command, Decode, Machine};
 use margay_resources::queue::{self, Acknowledge, Delete, Push, Receipt, Refused, Take, Taken};
 use margay_types::GroupId;
+use margay_wire::admin::Slots;
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::time::Duration;
@@ -55,6 +56,7 @@ pub(crate) enum Phase {
 /// The generator's view of its queue in one group.
 #[derive(Debug, Default)]
 struct Queue {
+    name: String,
     items: ItemTracker,
     /// The `client` argument of `Workload::write_payload` for this queue's items. Every queue numbers its items from 0,
     /// so with `--incompressible` each queue of the thread has a different value, or the queues would hold identical
@@ -73,8 +75,6 @@ struct Queue {
 #[derive(Debug)]
 pub(crate) struct QueueLoad {
     pub(crate) phase: Phase,
-    /// The name of the thread's queue, which is the same in each group.
-    name: String,
     /// The number of items per push, and the most that a take asks for.
     batch: u32,
     /// The backlog of one queue at which clients start to take items instead of pushing more.
@@ -88,8 +88,14 @@ pub(crate) struct QueueLoad {
 
 impl QueueLoad {
     /// Creates the state for one thread. `groups` has the group of each of the thread's clients.
-    pub(crate) fn new(options: &Run, groups: &[GroupId], seed: u64) -> Self {
+    pub(crate) fn new(options: &Run, groups: &[GroupId], slots: Option<&Slots>, seed: u64) -> Self {
         let mut queues: BTreeMap<_, _> = groups.iter().map(|it| (*it, Queue::default())).collect();
+        for (group, queue) in &mut queues {
+            let mut names = (0..).map(|it| format!("loadgen-{:016x}", seed.wrapping_add(it)));
+            let is_routed =
+                |name: &String| slots.is_none_or(|it| it.group_of(name.as_bytes()) == *group);
+            queue.name = names.find(is_routed).expect("each group has slots");
+        }
         if options.incompressible {
             for (index, queue) in queues.values_mut().enumerate() {
                 queue.payload_client = index;
@@ -98,7 +104,6 @@ impl QueueLoad {
         let target_backlog = options.target.outstanding() as usize;
         Self {
             phase: Phase::Load,
-            name: format!("loadgen-{seed:016x}"),
             batch: options.target.batch().into(),
             target_backlog: target_backlog.div_ceil(queues.len() * usize::from(options.threads())),
             workload: Workload::new(options.size, 0.0, seed)
@@ -139,7 +144,7 @@ impl QueueLoad {
             self.phase != Phase::Load || queue.items.open_count() >= self.target_backlog;
         if should_take && queue.takeable_count > 0 {
             let count = queue.takeable_count.min(self.batch);
-            submit::<queue::Queues, _>(to, &Take::new(&self.name, count, LEASE))?;
+            submit::<queue::Queues, _>(to, &Take::new(&queue.name, count, LEASE))?;
             queue.takeable_count -= count;
             return Some(PendingCommand::Take(count));
         }
@@ -154,12 +159,12 @@ impl QueueLoad {
                 let items = self
                     .scratch
                     .chunks(self.scratch.len() / self.batch as usize);
-                submit::<queue::Queues, _>(to, &Push::new(&self.name, items))?;
+                submit::<queue::Queues, _>(to, &Push::new(&queue.name, items))?;
                 queue.items.on_push(numbers.clone());
                 Some(PendingCommand::Push(numbers))
             }
             Phase::Delete if !queue.is_deleted => {
-                submit::<queue::Queues, _>(to, &Delete::new(&self.name))?;
+                submit::<queue::Queues, _>(to, &Delete::new(&queue.name))?;
                 queue.is_deleted = true;
                 Some(PendingCommand::Delete)
             }

@@ -31,7 +31,7 @@ use crate::reports::report_text;
 use margay_client::epoll::Driver;
 use margay_client::{Options, Protocol};
 use margay_types::{ClientId, GroupId, Index};
-use margay_wire::admin::Map;
+use margay_wire::admin::{Map, Slots};
 use margay_wire::client::QueryLevel;
 use rustix::rand::{GetRandomFlags, getrandom};
 use rustix::thread::set_current_timer_slack;
@@ -105,6 +105,8 @@ pub(crate) struct Assignment {
     pub(crate) groups: Vec<GroupId>,
     /// The members of each Raft group that the load runs on.
     pub(crate) members: BTreeMap<GroupId, Members>,
+    /// Which group has which keys, if the keyspace is spread.
+    pub(crate) slots: Option<Slots>,
 }
 
 /// What the clients observed during the whole run, including the warm-up. After the run, it is compared with the state
@@ -198,11 +200,12 @@ impl<'a> Worker<'a> {
             let is_linearizable = level >= QueryLevel::BoundedLinearizable;
             worker.states.use_total_reads(is_linearizable);
         }
+        let (groups, slots) = (&assignment.groups, assignment.slots.as_ref());
         if options.target.is_queue() {
-            worker.states.queues = Some(QueueLoad::new(options, &assignment.groups, seed));
+            worker.states.queues = Some(QueueLoad::new(options, groups, slots, seed));
         }
         if options.target.has_keys() {
-            let keys = KeyLoad::new(options, assignment.thread, &assignment.groups, seed);
+            let keys = KeyLoad::new(options, assignment.thread, groups, slots, seed)?;
             worker.states.keys = Some(keys);
         }
         worker.await_sessions()?;

@@ -19,7 +19,7 @@ use crate::stop::StopFlag;
 use margay_client::operator::{self, ChoiceError, Deadline, OperatorError, Question};
 use margay_types::{GroupId, NodeId};
 use margay_wire::admin::{
-    CommandTimes, Durability, IoRequest, IoSettings, LoadRequest, Map, ReplicaRole, Status,
+    CommandTimes, Durability, IoRequest, IoSettings, LoadRequest, Map, ReplicaRole, Slots, Status,
     StatusRequest, TuningRequest,
 };
 use std::collections::{BTreeMap, BTreeSet};
@@ -65,6 +65,7 @@ pub(crate) struct Cluster {
     keyspace: String,
     machine: &'static str,
     groups: Vec<GroupId>,
+    slots: Option<Slots>,
 }
 
 /// What the nodes report about themselves.
@@ -186,6 +187,7 @@ impl Cluster {
         };
         let groups = keyspace::find_or_create(&endpoints, &wanted)?;
         let mut cluster = Self {
+            slots: keyspace::slots(&endpoints, &wanted.name)?,
             map,
             addresses: BTreeMap::new(),
             endpoints,
@@ -217,6 +219,11 @@ impl Cluster {
     /// Returns the name of the keyspace's state machine.
     pub(crate) const fn machine(&self) -> &'static str {
         self.machine
+    }
+
+    /// Returns which group has which keys, or `None` if the keyspace is not spread.
+    pub(crate) const fn slots(&self) -> Option<&Slots> {
+        self.slots.as_ref()
     }
 
     /// Returns the groups of the keyspace that the run uses.

@@ -3,7 +3,7 @@
 use crate::failure::{Exit, Failure};
 use margay_client::operator::{self, Deadline};
 use margay_types::GroupId;
-use margay_wire::admin::{KeyspaceCreate, KeyspaceCreated, KeyspaceRefusal};
+use margay_wire::admin::{KeyspaceCreate, KeyspaceCreated, KeyspaceRefusal, Slots};
 use std::time::Duration;
 
 /// The timeout for listing the keyspaces, and for creating one.
@@ -46,6 +46,14 @@ pub(super) fn find_or_create(
             .with("needed", wanted.machine)
             .remedy("choose another keyspace with --keyspace; it is created if it does not exist"),
     )
+}
+
+/// Returns which group has which keys, or `None` if the keyspace is not spread.
+pub(super) fn slots(endpoints: &[String], name: &str) -> Result<Option<Slots>, Failure> {
+    let map = operator::slot_map(endpoints, KEYSPACE_TIMEOUT)
+        .map_err(|error| Failure::of_operator("find the keyspace", &error))?;
+    let mut spread = map.slots.into_iter();
+    Ok(spread.find(|it| it.keyspace == name).map(|it| it.slots))
 }
 
 fn create(endpoints: &[String], wanted: &WantedKeyspace) -> Result<Vec<GroupId>, Failure> {

@@ -85,3 +85,24 @@ fn a_run_that_is_interrupted_says_what_it_measured_and_that_it_is_not_whole() {
     assert!(why.contains("signal"), "{report}");
     cluster.finish();
 }
+
+#[test]
+fn the_keys_of_a_load_can_be_read_by_name_in_a_spread_keyspace() {
+    let cluster = Cluster::with_groups_on(1, &[1]);
+    let create = ["keyspace", "create", "wide", "--machine", "map"];
+    cluster.succeeds(&[&create[..], &["--groups", "2", "--spread"]].concat());
+    let mut command = Command::new(generator());
+    command.args(["run", "-e", &cluster.endpoints()[0], "--duration", "1s"]);
+    command.args(["--keyspace", "wide", "--machine", "map", "--keys", "12"]);
+    command.args(["--clients", "3", "--warmup", "0s", "--check"]);
+    let output = command.current_dir(cluster.directory()).output().unwrap();
+    assert!(matches!(output.status.code(), Some(0 | 11)), "{output:?}");
+    let listed = cluster.succeeds(&["kv", "list", "wide"]);
+    let rows = listed.lines().skip(1);
+    let keys: Vec<&str> = rows.filter_map(|it| it.split(' ').next()).collect();
+    assert_eq!(keys.len(), 12, "{listed}");
+    for key in keys {
+        let found = cluster.operator(&["kv", "get", "wide", key]);
+        assert!(found.status.success(), "{key}: {found:?}");
+    }
+}

@@ -9,6 +9,7 @@ use crate::failure::{Exit, Failure};
 use crate::options::{Arguments, LoadgenCommand, Scale, Sweep, Tune};
 use clap::parser::ValueSource;
 use clap::{Arg, CommandFactory, Parser};
+use margay_client::input::{TEXT_BYTES_MAX, read_file};
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use toml::{Table, Value};
@@ -140,7 +141,8 @@ fn read_workload(path: &Path) -> Result<String, String> {
         return Ok((*text).to_owned());
     }
     let names = BUILT_IN.map(|(name, _)| name).join(", ");
-    let bytes = std::fs::read(path).map_err(|error| format!("{error}\nbuilt in are {names}"))?;
+    let bytes = read_file(path, TEXT_BYTES_MAX)
+        .map_err(|error| format!("{error}\nbuilt in are {names}"))?;
     // Some Windows editors save text as UTF-16, which then begins with a byte order mark.
     let decode_utf16 = |units: &[u8], unit: fn([u8; 2]) -> u16| {
         String::from_utf16(&Vec::from_iter(

@@ -8,6 +8,7 @@
 use crate::failure::Failure;
 use crate::plan::etcd::{Endpoint, TlsFiles};
 use crate::tls::tls_failure;
+use margay_client::input::{TEXT_BYTES_MAX, read_file};
 use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, RootCertStore};
@@ -63,7 +64,8 @@ fn tls_config(files: &TlsFiles) -> Result<ClientConfig, Failure> {
     let builder = builder.map_err(tls_failure)?.with_root_certificates(roots);
     match &files.client_identity {
         Some((certificate, path)) => {
-            let key = PrivateKeyDer::from_pem_file(path)
+            let key = read_pem(path)
+                .and_then(|it| PrivateKeyDer::from_pem_slice(&it))
                 .map_err(|it| tls_failure(it).with("key", path.display()))?;
             builder
                 .with_client_auth_cert(load_certificates(certificate)?, key)
@@ -73,9 +75,13 @@ fn tls_config(files: &TlsFiles) -> Result<ClientConfig, Failure> {
     }
 }
 
+fn read_pem(path: &Path) -> Result<Vec<u8>, pem::Error> {
+    read_file(path, TEXT_BYTES_MAX).map_err(pem::Error::Io)
+}
+
 fn load_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Failure> {
-    CertificateDer::pem_file_iter(path)
-        .and_then(Iterator::collect)
+    read_pem(path)
+        .and_then(|it| CertificateDer::pem_slice_iter(&it).collect())
         .and_then(|all: Vec<_>| {
             (!all.is_empty())
                 .then_some(all)

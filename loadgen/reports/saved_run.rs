@@ -10,6 +10,7 @@ use crate::reports::report::{Operations, PerSecond, Report, SCHEMA, ServerVersio
 use crate::reports::write_time::WriteTime;
 use crate::servers::faults::InjectedFault;
 use hdrhistogram::Histogram;
+use margay_client::input::{REPORT_BYTES_MAX, read_file};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
@@ -248,14 +249,14 @@ pub(crate) fn read_latencies(
     kind: &str,
 ) -> Result<(IntervalLog, Histogram<u64>), Failure> {
     let (path, mut total) = (directory.join(format!("{kind}.hlog")), histogram());
-    let log = fs::read(&path).and_then(|text| IntervalLog::parse(&text));
+    let log = read_file(&path, REPORT_BYTES_MAX).and_then(|text| IntervalLog::parse(&text));
     let log = log.and_then(|log| log.add_all_to(&mut total).map(|()| log));
     Ok((log.map_err(|error| unreadable(&path, error))?, total))
 }
 
 /// Reads a file that contains one JSON object.
 pub(crate) fn read_json<Object: DeserializeOwned>(path: &Path) -> Result<Object, Failure> {
-    let bytes = fs::read(path).map_err(|error| unreadable(path, error))?;
+    let bytes = read_file(path, REPORT_BYTES_MAX).map_err(|error| unreadable(path, error))?;
     serde_json::from_slice(&bytes).map_err(|error| unreadable(path, error))
 }
 

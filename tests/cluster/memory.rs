@@ -340,3 +340,32 @@ fn a_restore_refuses_an_option_that_cannot_change_before_it_restores() {
     assert!(said.contains("first_revision cannot change"), "{said}");
     assert!(!cluster.succeeds(&["keyspace", "list"]).contains("trial"));
 }
+
+#[test]
+fn options_and_numbers_far_past_their_limits_are_refused_under_a_cap() {
+    let cluster = formed(1);
+    let huge = cluster.directory().join("huge");
+    std::fs::File::create(&huge)
+        .unwrap()
+        .set_len(6 << 30)
+        .unwrap();
+    let create = ["keyspace", "create", "k", "--machine", "map"];
+    for (words, cause) in [
+        (["--groups", "4000000000"], "2048"),
+        (["--options", text(&huge)], "larger than"),
+    ] {
+        let mut command = Command::new("prlimit");
+        command.args(["--data=400000000", "--cpu=5", env!("CARGO_BIN_EXE_margay")]);
+        let output = command
+            .args(create)
+            .args(words)
+            .args(["-e", &cluster.endpoints()[0]])
+            .output()
+            .unwrap();
+        let said = String::from_utf8_lossy(&output.stderr).replace(',', "");
+        assert!(
+            output.status.code().is_some_and(|it| it > 0) && said.contains(cause),
+            "{words:?}: {output:?}"
+        );
+    }
+}

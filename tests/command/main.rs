@@ -16,6 +16,7 @@ mod generate_config;
 mod inspect;
 mod keyspaces;
 mod kv;
+mod limits;
 #[path = "../released/packed.rs"]
 mod packed;
 mod parsing;

@@ -10,6 +10,7 @@
 //! The manifest and the node table are each stored in two copies.
 
 use super::data_directory::{MANIFEST_FILES, io_failure};
+use margay_client::input::{REPORT_BYTES_MAX, read_file};
 use margay_engine::codes::{Code, Failure};
 use margay_engine::storage::manifest::{
     ManifestCopy, ManifestError, ManifestKind, NODES_FILE_NAMES, choose_current,
@@ -19,7 +20,6 @@ use margay_types::{ClusterId, Incarnation, NodeId};
 use margay_wire::admin::{KeptNodes, NodeEnd, NodeRow, NodeTable};
 use margay_wire::genesis::{Genesis, NODES_MAX};
 use std::collections::BTreeSet;
-use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
 
@@ -178,7 +178,7 @@ fn read_copy(
     path: &Path,
     kind: ManifestKind,
 ) -> Result<Result<ManifestCopy, ManifestError>, Failure> {
-    match fs::read(path) {
+    match read_file(path, REPORT_BYTES_MAX) {
         Ok(bytes) => Ok(ManifestCopy::parse(kind, &bytes)),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(Err(ManifestError::NotAManifest)),
         Err(error) => Err(io_failure(path, &error)),

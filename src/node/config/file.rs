@@ -7,7 +7,9 @@ use super::problem::{Problem, Subject};
 use super::source::Source;
 use margay_engine::codes::Code;
 use std::borrow::Cow;
-use std::io;
+use std::fs::File;
+use std::io::{self, Read};
+use std::path::Path;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
@@ -59,6 +61,22 @@ pub(super) fn entries(
     let mut entries = reader.entries;
     entries.retain(|entry| !error_lines.contains(&entry.line));
     entries
+}
+
+/// The limit for a configuration file or a profile. A wrong path may lead to a disk image or to `/dev/zero`.
+const FILE_BYTES_MAX: u64 = 1 << 20;
+
+/// Reads the text of a configuration file or a profile.
+pub(super) fn read(path: impl AsRef<Path>) -> io::Result<String> {
+    let mut bytes = Vec::new();
+    if File::open(path)?
+        .take(FILE_BYTES_MAX + 1)
+        .read_to_end(&mut bytes)? as u64
+        > FILE_BYTES_MAX
+    {
+        return Err(io::Error::other("it is larger than 1 MiB"));
+    }
+    String::from_utf8(bytes).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
 }
 
 /// Returns the problem for a file that could not be read.

@@ -11,7 +11,6 @@ use super::source::Source;
 use margay_engine::codes::Code;
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
-use std::fs;
 use std::path::Path;
 
 /// The prefix of Margay's environment variables.
@@ -112,7 +111,7 @@ impl Layers {
     /// Adds the settings of the configuration file at `path`.
     pub fn add_file(&mut self, path: &Path) {
         let name = path.display().to_string();
-        let toml = match fs::read_to_string(path) {
+        let toml = match file::read(path) {
             Ok(toml) => toml,
             Err(error) => return self.problems.push(file::unreadable_file(&name, &error)),
         };

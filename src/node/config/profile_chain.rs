@@ -144,7 +144,7 @@ fn read_toml(name: &str) -> Result<String, Box<Problem>> {
     if !Path::new(name).exists() {
         return Err(Box::new(unknown_profile(name)));
     }
-    fs::read_to_string(name).map_err(|error| Box::new(unreadable_file(name, &error)))
+    file::read(name).map_err(|error| Box::new(unreadable_file(name, &error)))
 }
 
 fn cycle(name: &str) -> Problem {

@@ -17,6 +17,7 @@ use super::super::format::{format, random_incarnation};
 use crate::local::data_directory::{io_failure, require_empty, require_formatted};
 use crate::local::{identity, runtime_failure};
 use crate::terminal::counted;
+use margay_client::input::{TEXT_BYTES_MAX, read_file};
 use margay_engine::codes::{Code, Failure};
 use margay_node::runtime::{DirectoryLock, listen};
 use serde::{Deserialize, Serialize};
@@ -278,7 +279,7 @@ pub(super) fn listen_address(address: SocketAddr, listen: Option<IpAddr>) -> Soc
 /// Reads the `dev.json` of a folder. Returns `None` if there is no such file.
 fn read_plan(path: &Path) -> Result<Option<Plan>, Failure> {
     let file = path.join(PLAN_FILE);
-    let text = match fs::read_to_string(&file) {
+    let text = match read_file(&file, TEXT_BYTES_MAX) {
         Ok(text) => text,
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(io_failure(&file, &error)),
@@ -289,7 +290,7 @@ fn read_plan(path: &Path) -> Result<Option<Plan>, Failure> {
             .with("reason", reason)
             .remedy("start over in another folder")
     };
-    let plan: Plan = serde_json::from_str(&text).map_err(|error| malformed(&error))?;
+    let plan: Plan = serde_json::from_slice(&text).map_err(|error| malformed(&error))?;
     if plan.schema > PLAN_SCHEMA {
         return Err(Failure::new(Code::NewerFormat)
             .with("file", file.display())

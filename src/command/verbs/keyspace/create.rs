@@ -13,8 +13,7 @@ use crate::terminal::{Console, Globals, Outcome, argument_value, counted, refuse
 use clap::Args;
 use margay_client::operator::{keyspace_create, keyspace_create_spread, slot_map};
 use margay_engine::codes::{Exit, Failure, program};
-use margay_engine::limits::GROUPS_PER_KEYSPACE_MAX;
-use margay_engine::limits::REPLICAS_DEFAULT;
+use margay_engine::limits::{GROUPS_PER_KEYSPACE_MAX, REPLICAS_DEFAULT};
 use margay_json::Catalog;
 use margay_types::Rules;
 use margay_wire::admin::Map;
@@ -172,12 +171,13 @@ impl Create {
     }
 
     /// Checks that the nodes have enough memory and disk space for the new groups. The check is skipped for a few
-    /// groups, and if the keyspace exists already.
+    /// groups, for more than the cluster accepts, and if the keyspace exists already.
     ///
     /// This client has to check, because a node that is short of memory would still accept the request. The request
     /// goes to group 0 (the metadata group), which is exempt from the node's memory pressure thresholds.
     fn require_capacity(&self, map: &Map) -> Result<(), Failure> {
-        if self.groups < GROUPS_CHECKED_MIN || map.keyspaces.iter().any(|it| it.name == self.name) {
+        let is_checked = (GROUPS_CHECKED_MIN..=GROUPS_PER_KEYSPACE_MAX).contains(&self.groups);
+        if !is_checked || map.keyspaces.iter().any(|it| it.name == self.name) {
             return Ok(());
         }
         let (usage, mut needs) = (Usage::of_map(map), CapacityNeeds::default());

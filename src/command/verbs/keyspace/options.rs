@@ -7,11 +7,11 @@
 use super::described_options;
 use crate::terminal::{Console, decode_text, exact_size, refused};
 use margay_client::input::size;
+use margay_client::input::{TEXT_BYTES_MAX, read_file};
 use margay_engine::codes::{Code, Failure};
 use margay_json::Catalog;
 use margay_resources::options::{NamedOption, Unit, named_options, options_bytes};
 use std::ffi::{OsStr, OsString};
-use std::fs;
 use std::path::Path;
 
 /// The options that the user has given, in the encoding of their state machine.
@@ -82,7 +82,7 @@ pub(super) fn read(
 /// Reads the options from `file`. TOML or JSON is encoded if the machine is described. Other content is taken as
 /// encoded bytes.
 fn encode_file(catalog: &Catalog, machine: &str, file: &OsStr) -> Result<EncodedOptions, Failure> {
-    let bytes = fs::read(file).map_err(|error| {
+    let bytes = read_file(file, TEXT_BYTES_MAX).map_err(|error| {
         let failure = Failure::new(Code::FileUnreadable).with("file", file.to_string_lossy());
         match file.as_encoded_bytes().starts_with(b"{") {
             true => failure.with("reason", "--options reads JSON only from a file"),
@@ -257,7 +257,7 @@ mod tests {
     fn a_file_named_like_a_pair_is_read_as_a_file() {
         let folder = tempfile::tempdir().expect("a folder can be made");
         let file = folder.path().join("size=1");
-        fs::write(&file, "bytes").expect("it is writable");
+        std::fs::write(&file, "bytes").expect("it is writable");
         let file = file.to_str().expect("it is text");
         assert_eq!(read("counter", &[file]), Ok(b"bytes".to_vec()));
     }

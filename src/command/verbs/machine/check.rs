@@ -10,6 +10,7 @@
 use crate::cluster::{NodeTypes, endpoint_failure, flaws_failure, incompatible_replicas};
 use crate::terminal::{Console, Globals, Outcome, refused};
 use clap::Args;
+use margay_client::input::{REPORT_BYTES_MAX, read_file};
 use margay_client::operator::{ask_cluster, locate};
 use margay_engine::codes::{Code, Exit, Failure, program};
 use margay_machine::Registry;
@@ -184,7 +185,7 @@ fn compare_types(
 
 fn read(path: &Path) -> Result<BTreeSet<SavedTypes>, Failure> {
     let refusal = |reason: String| refused::about("file", path.display()).because(reason);
-    let bytes = std::fs::read(path).map_err(|it| refusal(it.to_string()))?;
+    let bytes = read_file(path, REPORT_BYTES_MAX).map_err(|it| refusal(it.to_string()))?;
     serde_json::from_slice(&bytes)
         .map_err(|it| refusal(format!("`machine check --save` has not written it: {it}")))
 }

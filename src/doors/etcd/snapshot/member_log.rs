@@ -7,6 +7,7 @@
 //! A log file is a sequence of protobuf records. Each record is preceded by eight bytes: seven for its length, and one
 //! for the size of its padding.
 
+use margay_client::input::{REPORT_BYTES_MAX, read_file};
 use prost::Message;
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -119,8 +120,8 @@ impl MemberLog {
             true => log.doubtful_writes = unapplied_writes.range(..=commit).count(),
         }
         if let Some(newest) = files_in(&snap, "snap")?.pop() {
-            log.has_v2_keys |=
-                String::from_utf8_lossy(&fs::read(newest)?).contains(r#""Path":"/1/"#);
+            log.has_v2_keys |= String::from_utf8_lossy(&read_file(newest, REPORT_BYTES_MAX)?)
+                .contains(r#""Path":"/1/"#);
         }
         Ok(Some(log))
     }
@@ -159,7 +160,7 @@ fn next_record(file: &mut impl Read) -> io::Result<Option<Record>> {
     let mut read_bytes = |count: u64| {
         let mut bytes = Vec::new();
         file.by_ref()
-            .take(count)
+            .take(count.min(REPORT_BYTES_MAX))
             .read_to_end(&mut bytes)
             .map(|_| bytes)
     };

@@ -11,10 +11,10 @@ use crate::terminal::{Console, file_failure, rough_size};
 use crate::verbs::backup::preview_import;
 use crate::verbs::etcd::options::DoorOptions;
 use clap::{Args, Parser};
+use margay_client::input::{TEXT_BYTES_MAX, read_file};
 use margay_engine::codes::{Code, Failure};
 use margay_node::runtime::host::memory;
 use margay_tls::client_fault;
-use std::fs;
 use std::path::{Path, PathBuf};
 
 /// The host should have this many times the size of the store in memory. That leaves room for a copy of the store
@@ -60,7 +60,8 @@ impl FromEtcd {
                 .with("file", path.display())
                 .with("reason", reason)
         };
-        let bytes = fs::read(path).map_err(|it| failure(Code::FileUnreadable, it.to_string()))?;
+        let bytes = read_file(path, TEXT_BYTES_MAX)
+            .map_err(|it| failure(Code::FileUnreadable, it.to_string()))?;
         let settings = etcd_file::read(&bytes)
             .map_err(|it| failure(Code::FileMalformed, it).remedy(etcd_file::REMEDY))?;
         let etcd = Translation::of(settings.flags).map_err(|it| failure(Code::ValueRefused, it))?;

@@ -102,7 +102,7 @@ impl Credentials {
             FileError::new(&files.certificate, format!("the certificate {fault}"))
         })?;
         let own = Arc::new(SingleCertAndKey::from(key));
-        let mut client = ClientConfig::builder_with_provider(Arc::new(client_provider()))
+        let mut client = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_protocol_versions(&[&TLS13])
             .expect("the provider has TLS 1.3")
             .with_root_certificates(Arc::clone(&trust.roots))
@@ -269,6 +269,10 @@ fn with_alpn(server: &ServerConfig, protocols: &[&str]) -> Arc<ServerConfig> {
 }
 
 /// Returns the cryptography provider, with AES-128 as the preferred cipher because it is the fastest.
+///
+/// The key exchange uses X25519 or P-256, which every client of TLS 1.3 must support. A rustls server that knows P-384
+/// chooses it whenever a client lists it. Go and OpenSSL list it without sending a key for it, so each of their
+/// handshakes would take a second round trip, and several times the processor time.
 #[allow(
     deprecated,
     reason = "`ring` has no post-quantum key exchange; the manual says so"
@@ -277,19 +281,8 @@ fn provider() -> CryptoProvider {
     let mut provider = ring::default_provider();
     let fastest = ring::cipher_suite::TLS13_AES_128_GCM_SHA256;
     provider.cipher_suites.sort_by_key(|it| *it != fastest);
+    provider.kx_groups = vec![ring::kx_group::X25519, ring::kx_group::SECP256R1];
     provider
-}
-
-/// Returns the cryptography provider for clients, which offers X25519 and P-256 for the key exchange.
-///
-/// A rustls server chooses P-384 whenever a client offers it, even if that costs another round trip. P-384 takes
-/// several times as long as X25519, so Margay's clients do not offer it. Its servers still accept it, for other
-/// clients.
-fn client_provider() -> CryptoProvider {
-    CryptoProvider {
-        kx_groups: vec![ring::kx_group::X25519, ring::kx_group::SECP256R1],
-        ..provider()
-    }
 }
 
 pub(crate) fn read_certificates(path: &Path, bytes: &[u8]) -> Result<Vec<Certificate>, FileError> {

@@ -462,6 +462,10 @@ fn the_key_exchange_is_x25519_and_needs_no_retry() {
     );
     let group = connection.negotiated_key_exchange_group().unwrap();
     assert_eq!(group.name(), rustls::NamedGroup::X25519);
+    // A server that knew P-384 would make Go and OpenSSL, which list it, send a second hello.
+    let server = own().server_from_tls12(&[]);
+    let mut groups = server.crypto_provider().kx_groups.iter();
+    assert!(groups.all(|it| it.name() != rustls::NamedGroup::secp384r1));
 }
 
 #[test]

@@ -64,6 +64,7 @@ mod outline;
 mod reading;
 mod schema;
 mod tree;
+mod unique_names;
 mod writing;
 
 pub use catalog::Catalog;

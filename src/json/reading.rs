@@ -4,6 +4,7 @@
 use crate::mistake::{Mistake, abbreviate};
 use crate::schema::{self, BASE64, BYTES_FORMAT, Definitions, SAFE_INTEGER_MAX, has_type, strings};
 use crate::tree::Tree;
+use crate::unique_names::UniqueNames;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use serde_json::{Map, Value};
@@ -13,18 +14,21 @@ type ReadResult<'a> = Result<Tree<'a>, Mistake>;
 /// Parses JSON text. Text that is empty or only whitespace is parsed as `null`.
 ///
 /// # Errors
-/// Fails if the text is not valid JSON, or is nested more than 127 levels deep. The error gives the position.
+/// Fails if the text is not valid JSON, is nested more than 127 levels deep, or has an object with a name twice. The
+/// error gives the position.
 pub fn parse(text: &[u8]) -> Result<Value, Mistake> {
     let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text);
     if text.trim_ascii().is_empty() {
         return Ok(Value::Null);
     }
-    serde_json::from_slice(text).map_err(|error| {
+    let parsed = serde_json::from_slice(text).and_then(|UniqueNames| serde_json::from_slice(text));
+    parsed.map_err(|error| {
         let reason = error.to_string();
         match reason.strip_prefix("recursion limit exceeded") {
             Some(location) => {
                 Mistake::new(format!("the JSON is nested more than 127 deep{location}"))
             }
+            None if error.is_data() => Mistake::new(reason),
             None => Mistake::new(format!("not JSON: {reason}")),
         }
     })

@@ -8,15 +8,16 @@ use super::credential::Credential;
 use super::door_state::{Connection, DoorState};
 use super::election::{self, Candidate};
 use super::failure::{
-    Code, Failure, GONE, NO_LEADER, REPLACED, Result, STOPPED, TIMED_OUT, TOO_MANY, WRONG_PASSWORD,
+    Code, Failure, NO_LEADER, REPLACED, Result, STOPPED, TIMED_OUT, TOO_MANY, WRONG_PASSWORD,
 };
 use super::lease::Renewer;
 use super::limits::{SMALL_BYTES_MAX, STALL_TIMEOUT, UNREAD_DIVISOR};
 use super::maintenance::{self, SERVICE_UNKNOWN, SERVING};
-use super::metrics::Method;
+use super::metrics::{CallRecord, Method};
 use super::protocol::accounts::PasswordRequest;
 use super::protocol::messages::{
-    CampaignResponse, Empty, HealthRequest, LeaseId, LeaseResponse, RangeResponse, TxnRequest,
+    CampaignResponse, Empty, HealthRequest, LeaseId, LeaseResponse, MemberListRequest,
+    RangeResponse, TxnRequest,
 };
 use super::protocol::{self, Body, Encoding, Message, RequestReader, ResponseWriter};
 use super::store_access::StoreAccess;
@@ -25,7 +26,6 @@ use crate::memory_pool::Reservation;
 use futures_util::FutureExt;
 use hyper::body::Incoming;
 use hyper::{HeaderMap, Response};
-use margay_client::clock::now_ns;
 use margay_resources::kv::Authorize;
 use std::any::TypeId;
 use std::future::{pending, ready};
@@ -109,7 +109,8 @@ impl Call {
         method: Method,
         serve: impl AsyncFnOnce(StoreAccess<'_>, Q, &mut Reservation) -> Result<A>,
     ) -> Result<Response<Body>> {
-        let (door_state, began_ns) = (Arc::clone(&self.door_state), now_ns());
+        let door_state = Arc::clone(&self.door_state);
+        let record = CallRecord::timed(&door_state.metrics, method);
         let (store, encoding) = (&door_state.store, self.encoding);
         // A large gRPC range response is encoded while it is sent, so memory is reserved for only one copy of it.
         let is_single_copy =
@@ -133,15 +134,14 @@ impl Call {
                 }
                 let (request, caller) = (self.request().await?, self.connection.credential.caller());
                 let answer = serve(StoreAccess { store, caller }, request, &mut reservation).await;
-                door_state.metrics.note_duration(method, Duration::from_nanos(now_ns() - began_ns));
                 if !matches!(code_of(&answer), Some(Code::Unauthenticated | Code::InvalidArgument)) {
                     store.used_tokens.note(caller);
                 }
-                answer
+                answer.map_err(|it| election::service_failure(method, it))
             } => answer,
             timed_out = await_deadline(client_timeout) => Err(timed_out),
         };
-        door_state.metrics.note_handled(method, code_of(&answer));
+        record.finish(code_of(&answer));
         Ok(protocol::unary_response(encoding, answer?, reservation))
     }
 
@@ -165,11 +165,16 @@ impl Call {
         )
     }
 
-    /// Runs a `MemberList` call.
+    /// Runs a `MemberList` call. A linearizable one succeeds only while the store has a leader.
     pub(super) async fn members(self, method: Method) -> Result<Response<Body>> {
         let own_address = self.connection.own_address;
-        let serve = async move |access: StoreAccess<'_>, _: Empty, _: &mut Reservation| {
+        let serve = async move |access: StoreAccess<'_>,
+                                request: MemberListRequest,
+                                _: &mut Reservation| {
             access.require_login().await?;
+            if request.linearizable {
+                access.store.read_situation().await?;
+            }
             Ok(maintenance::members(access.store, own_address))
         };
         self.unary(method, serve).await
@@ -204,11 +209,12 @@ impl Call {
             self.encoding,
             self.client_timeout,
         );
+        let record = CallRecord::untimed(&door_state.metrics, method);
         let outcome = tokio::select! {
             outcome = self.wait_to_lead(method) => outcome,
             timed_out = await_deadline(client_timeout) => Err(timed_out),
         };
-        door_state.metrics.note_handled(method, code_of(&outcome));
+        record.finish(code_of(&outcome));
         Ok(protocol::unary_response(
             encoding,
             A::from(outcome?),
@@ -247,10 +253,10 @@ impl Call {
                     interruption = await_interruption(&door_state) => Err(interruption),
                     outcome = Box::pin(campaign) => outcome,
                 };
-                let _ = sender.send(outcome);
+                let _ = sender.send(outcome.map_err(|it| election::service_failure(method, it)));
                 drop(permit);
             });
-        answer.await.unwrap_or(Err(GONE))
+        answer.await.unwrap_or(Err(TIMED_OUT))
     }
 
     /// Runs a call whose response is a stream.

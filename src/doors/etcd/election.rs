@@ -8,6 +8,7 @@
 
 use super::failure::{COMPACTED, Code, Failure, GONE, Result, TOO_LARGE, TOO_MANY};
 use super::lease::grant_with_grace;
+use super::metrics::Method;
 use super::protocol::ResponseWriter;
 use super::protocol::messages::{
     CampaignRequest, CampaignResponse, DeleteRangeRequest, HeaderResponse, KeyValue, LeaderKey,
@@ -24,6 +25,24 @@ use margay_resources::kv::{
     Compare, Field, Grant, Keys, LONG_KEY_BYTES_MAX, Put, Relation, Step, Txn,
 };
 use tokio::time::sleep;
+
+pub(super) const LOCK: &str = "v3lockpb.Lock";
+pub(super) const ELECTION: &str = "v3electionpb.Election";
+
+/// Returns the failure that the client gets when the handler of `method` has failed. etcd's services for locks and
+/// elections pass on a refusal of the store with its text, but with the code `Unknown`. An outage or an overload of the
+/// door keeps its code, because that tells a client to try another door.
+pub(super) fn service_failure(method: Method, failure: Failure) -> Failure {
+    let keeps_code =
+        matches!(failure.code, Code::Unavailable | Code::Canceled) || failure == TOO_MANY;
+    match matches!(method.service, LOCK | ELECTION) && !keeps_code {
+        true => Failure {
+            code: Code::Unknown,
+            ..failure
+        },
+        false => failure,
+    }
+}
 
 /// The TTL of the lease that is granted to a candidate whose request names no lease.
 const TTL_SECONDS: u64 = 60;

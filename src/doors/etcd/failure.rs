@@ -1,5 +1,9 @@
 //! The errors of etcd calls, each with a gRPC status code and a message. Clients compare the messages as strings, so an
 //! error that also exists in etcd must have exactly etcd's text.
+//!
+//! etcd's Go client repeats any call, even a write, that fails with `Canceled` or `DeadlineExceeded` before its own
+//! deadline. So `GONE` is only for a call that has changed nothing, or whose client has left. If a write may have been
+//! applied, the failure is `TIMED_OUT`.
 
 use crate::memory_pool::ReserveError;
 use hyper::StatusCode;

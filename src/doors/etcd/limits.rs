@@ -13,7 +13,7 @@ pub(super) use crate::memory_pool::SMALL_BYTES_MAX;
 /// The limits of one request. They correspond to etcd's flags `--max-request-bytes` and `--max-txn-ops`.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RequestLimits {
-    /// The maximum size of a put, a deletion or a transaction, even a read-only one. A larger request gets
+    /// The maximum size of a put, a deletion, or a transaction with other operations than ranges. A larger request gets
     /// `request is too large`.
     pub(super) write_bytes: usize,
     /// The maximum number of comparisons in a transaction, and also the maximum number of operations in each branch.
@@ -36,6 +36,12 @@ impl RequestLimits {
     /// Returns the maximum size of a message in JSON, which is longer than the gRPC encoding.
     pub(super) const fn json_bytes(self) -> usize {
         self.message_bytes().saturating_mul(2)
+    }
+
+    /// Returns how much of a refused JSON body is still read and discarded, so that its client gets to read the
+    /// refusal. With the default limits, this is 128 MiB.
+    pub(super) const fn drained_bytes(self) -> usize {
+        self.json_bytes().saturating_mul(32)
     }
 
     /// Returns the maximum number of items in a request. Each JSON value is an item, as is each comparison and each

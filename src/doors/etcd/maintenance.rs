@@ -5,7 +5,7 @@
 //!
 //! The member list has the URLs of doors and not of Margay's nodes, because some clients connect to the listed URLs.
 
-use super::failure::{Code, Failure, GONE, NO_LEADER, Result};
+use super::failure::{Code, Failure, NO_LEADER, Result, TIMED_OUT};
 use super::members::member_id;
 use super::protocol::messages::{
     AlarmMember, AlarmRequest, AlarmResponse, Empty, HeaderResponse, HealthRequest, HealthResponse,
@@ -50,6 +50,7 @@ pub(super) async fn status(
         db_size_in_use: 1,
         is_learner: members.is_some_and(|it| it.is_learner()),
         errors: Vec::from_iter(store.health_problem()),
+        downgrade_info: Some(Empty {}),
         ..StatusResponse::default()
     };
     if store.situation().is_none() {
@@ -110,7 +111,7 @@ pub(super) async fn move_leader(
     access.authorize(Authorize::Root).await?;
     let timeout = store.settings.timeout;
     let moved = spawn_blocking(move || members.move_leader(request.target_id, timeout));
-    moved.await.map_err(|_| GONE)??;
+    moved.await.map_err(|_| TIMED_OUT)??;
     let header = store.header(0);
     Ok(HeaderResponse { header })
 }

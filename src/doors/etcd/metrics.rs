@@ -9,6 +9,7 @@ use super::members::{Members, node_member_id};
 use super::protocol::Traffic;
 use super::store::Store;
 use crate::disconnects::Disconnects;
+use margay_client::clock::now_ns;
 use margay_resources::kv::Situation;
 use prometheus_client::encoding::prometheus_text::encode;
 use prometheus_client::encoding::{EncodeLabelSet, LabelSetEncoder};
@@ -63,11 +64,60 @@ impl EncodeLabelSet for OutcomeLabels {
     }
 }
 
+/// Counts a unary call when it is dropped. A call whose client goes away is dropped in the middle of its work, and
+/// counts as `Canceled`. Such calls tend to be the slowest, so the histograms must have them.
+pub(super) struct CallRecord<'a> {
+    metrics: &'a Metrics,
+    method: Method,
+    /// When the call began, or `None` if its duration stays out of the histograms.
+    began_ns: Option<u64>,
+    error_code: Option<Code>,
+}
+
+impl<'a> CallRecord<'a> {
+    pub(super) fn timed(metrics: &'a Metrics, method: Method) -> Self {
+        let mut record = Self::untimed(metrics, method);
+        record.began_ns = Some(now_ns());
+        record
+    }
+
+    /// Starts the record of a call that waits for other clients, so that its duration says nothing about the store.
+    pub(super) const fn untimed(metrics: &'a Metrics, method: Method) -> Self {
+        Self {
+            metrics,
+            method,
+            began_ns: None,
+            error_code: Some(Code::Canceled),
+        }
+    }
+
+    /// Counts the call with its result. `error_code` is `None` if the call succeeded.
+    pub(super) fn finish(mut self, error_code: Option<Code>) {
+        self.error_code = error_code;
+    }
+}
+
+impl Drop for CallRecord<'_> {
+    fn drop(&mut self) {
+        let (metrics, method) = (self.metrics, self.method);
+        metrics.note_handled(method, self.error_code);
+        if let Some(began_ns) = self.began_ns {
+            let seconds = Duration::from_nanos(now_ns() - began_ns).as_secs_f64();
+            let name = [("method", method.name)];
+            metrics.durations.get_or_create(&name).observe(seconds);
+            metrics
+                .etcd_durations
+                .get_or_create(&method)
+                .observe(seconds);
+        }
+    }
+}
+
 /// The counters and histograms that are updated while calls run. Gauges are not stored, but computed when `/metrics` is
 /// rendered.
 pub(super) struct Metrics {
     /// The durations of unary calls, for Margay's metric `request_duration_seconds`. `Lock` and `Campaign` are left
-    /// out, as are calls whose handler did not run to its end.
+    /// out.
     durations: DurationsByMethod,
     failures: Family<[(&'static str, String); 1], Counter>,
     started: Family<Method, Counter>,
@@ -97,13 +147,6 @@ impl Metrics {
 
     pub(super) fn note_started(&self, method: Method) {
         self.started.get_or_create(&method).inc();
-    }
-
-    /// Records how long a unary call took.
-    pub(super) fn note_duration(&self, method: Method, took: Duration) {
-        let (name, seconds) = ([("method", method.name)], took.as_secs_f64());
-        self.durations.get_or_create(&name).observe(seconds);
-        self.etcd_durations.get_or_create(&method).observe(seconds);
     }
 
     /// Counts a call that has ended, for etcd's metric `grpc_server_handled`. `error_code` is `None` if the call

@@ -9,6 +9,17 @@ use super::store::Store;
 use hyper::{Response, StatusCode, Uri};
 use serde_json::json;
 
+const LINEARIZABLE_READ: &str = "linearizable_read";
+const SERIALIZABLE_READ: &str = "serializable_read";
+/// The checks of etcd's `/readyz`. A door has no data of its own, and serves all calls even on a node that does not
+/// vote. So only the first check can fail.
+const READINESS_CHECKS: [&str; 4] = [
+    LINEARIZABLE_READ,
+    SERIALIZABLE_READ,
+    "data_corruption",
+    "non_learner",
+];
+
 /// Returns the HTTP status for `/health`, `/livez` or `/readyz`. Returns `None` for other paths.
 pub(super) fn status(uri: &Uri, store: &Store) -> Option<StatusCode> {
     let is_probe = matches!(
@@ -26,9 +37,15 @@ pub(super) fn answer(uri: &Uri, store: &Store) -> Response<Body> {
         true => StatusCode::OK,
         false => StatusCode::SERVICE_UNAVAILABLE,
     };
-    // Match only the first path segment. etcd also has probes for single checks, at paths below `/livez/` and
-    // `/readyz/`. They get the same response as their parent.
-    let (status, json) = match uri.path().split('/').nth(1).unwrap_or_default() {
+    let has_option = |option: &str| {
+        let mut options = uri.query().unwrap_or_default().split('&');
+        options.any(|it| it == option)
+    };
+    // The second segment of a path names a single check of a probe.
+    let mut segments = uri.path().split('/').skip(1);
+    let (probe, check) = (segments.next().unwrap_or_default(), segments.next());
+    let is_among = |checks: &[&str]| check.is_none_or(|it| it.is_empty() || checks.contains(&it));
+    let (status, json) = match probe {
         "version" => (
             StatusCode::OK,
             json!({"etcdserver": VERSION, "etcdcluster": VERSION, "storage": VERSION}),
@@ -36,12 +53,6 @@ pub(super) fn answer(uri: &Uri, store: &Store) -> Response<Body> {
         "health" => {
             // A liveness probe adds `serializable=true`, and its failure makes a supervisor restart the process. A
             // restart does not bring a quorum back, so such a probe succeeds even without a leader.
-            let has_option = |option| {
-                uri.query()
-                    .unwrap_or_default()
-                    .split('&')
-                    .any(|it| it == option)
-            };
             let reason = match store_status {
                 None if !has_option("serializable=true") => "RAFT NO LEADER",
                 Some(current) if current.is_full && !has_option("exclude=NOSPACE") => {
@@ -56,9 +67,16 @@ pub(super) fn answer(uri: &Uri, store: &Store) -> Response<Body> {
                 json!({"health": is_healthy.to_string(), "reason": reason}),
             )
         }
-        "livez" => return plain_response(StatusCode::OK, "text/plain", "ok\n"),
-        "readyz" => {
+        "livez" if is_among(&[SERIALIZABLE_READ]) => {
+            return plain_response(StatusCode::OK, "text/plain", "ok\n");
+        }
+        "readyz" if is_among(&READINESS_CHECKS) => {
+            let needs_leader = match check {
+                None | Some("") => !has_option("exclude=linearizable_read"),
+                Some(check) => check == LINEARIZABLE_READ,
+            };
             let problem = store_status.map_or(Some("no leader"), |_| problem.as_deref());
+            let problem = problem.filter(|_| needs_leader);
             let text = format!("{}\n", problem.unwrap_or("ok"));
             return plain_response(status(problem.is_none()), "text/plain", text);
         }

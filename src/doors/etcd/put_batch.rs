@@ -6,7 +6,7 @@
 //! cancellation succeeds, each of the other puts is sent as its own command.
 
 use super::credential::Credential;
-use super::failure::{Failure, GONE};
+use super::failure::{Failure, TIMED_OUT};
 use super::limits::{BATCHED_PUT_BYTES_MAX, PUT_BATCH_GRACE};
 use super::pending_puts::{BatchOutcome, PendingPut};
 use super::protocol::messages::PutRequest;
@@ -71,7 +71,9 @@ pub(super) async fn join_batch(
             send(&sessions.writes, batch).await;
         });
     }
-    answered.await.unwrap_or(BatchOutcome::Answered(Err(GONE)))
+    answered
+        .await
+        .unwrap_or(BatchOutcome::Answered(Err(TIMED_OUT)))
 }
 
 /// Sends the puts as one command on the session `writes`, and reports each put's outcome to the task that waits for it.

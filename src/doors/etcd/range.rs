@@ -116,19 +116,25 @@ async fn range_at_any_replica(
 
 /// Reads a range on behalf of a transaction, from the state just before the change at `position` in the store's
 /// history. Does not check the caller's rights, because the transaction has already been authorised.
+/// `is_leaderless` says that the transaction was answered by any replica, so that this read must be too.
 pub(super) async fn range_before(
     store: &Store,
     request: &RangeRequest,
     position: Position,
+    is_leaderless: bool,
     reservation: &mut Reservation,
 ) -> Result<RangeResponse> {
     let mut scan = Scan::new(StoreAccess::as_owner(store), request);
     (scan.at, scan.level) = (At::Before(position), QueryLevel::Sequential);
+    scan.is_leaderless = is_leaderless;
     scan.read_all(reservation).await
 }
 
 /// Streams a range to the client page by page. A range that needs sorting is sent in one message. The last message has
 /// the header, the count and the flag `more`.
+///
+/// Kubernetes stops reading at the message that fills the limit. The pairs of that message therefore wait until the
+/// rest of the range is counted, and go into the last message.
 pub(super) async fn range_stream(
     access: StoreAccess<'_>,
     request: RangeRequest,
@@ -148,7 +154,7 @@ pub(super) async fn range_stream(
     };
     let mut has_more = scan.read_page(&mut reservation).await?;
     while has_more {
-        if scan.needs_sorting() || scan.pairs.is_empty() {
+        if scan.needs_sorting() || scan.pairs.is_empty() || scan.matched >= scan.limit() {
             has_more = scan.read_page(&mut reservation).await?;
             continue;
         }

@@ -2,6 +2,7 @@
 
 use super::call::{Call, ResponseFuture, StreamKind};
 use super::door_state::{Connection, DoorState, Port};
+use super::election::{ELECTION, LOCK};
 use super::failure::Failure;
 use super::metrics::{self, Method};
 use super::protocol::messages::{CampaignResponse, LockResponse};
@@ -98,8 +99,6 @@ const KV: &str = "etcdserverpb.KV";
 const LEASE: &str = "etcdserverpb.Lease";
 const AUTH: &str = "etcdserverpb.Auth";
 const MAINTENANCE: &str = "etcdserverpb.Maintenance";
-const LOCK: &str = "v3lockpb.Lock";
-const ELECTION: &str = "v3electionpb.Election";
 const HEALTH: &str = "grpc.health.v1.Health";
 
 // Values of the metric label `grpc_type`.

@@ -306,7 +306,7 @@ impl Store {
                     .await,
             );
         }
-        if *failure != NO_SPACE {
+        if failure.message != NO_SPACE.message {
             return None;
         }
         // Read the status again, because the last poll may predate the writes that filled the store.

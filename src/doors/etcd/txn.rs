@@ -16,12 +16,11 @@ use super::protocol::messages::{
 use super::put_batch;
 use super::range::{positive, range_before};
 use super::store::Store;
-use super::store_access::StoreAccess;
+use super::store_access::{ReadSource, StoreAccess};
 use super::upload;
 use super::validation::Operation;
 use crate::memory_pool::Reservation;
 use bytes::Bytes;
-use margay_client::QueryLevel;
 use margay_resources::kv::{
     As, Check, Committed, Compact, Compare, Field, Position, Refused, Relation, Step, Transaction,
     Txn,
@@ -99,16 +98,26 @@ pub(super) async fn txn(
     request: TxnRequest,
     reservation: &mut Reservation,
 ) -> Result<TxnResponse> {
-    let mut builder = run(
-        access,
-        Operation::Txn(&request),
-        request.encoded_len(),
-        reservation,
-    )
-    .await?;
-    let mut response = builder.txn(&request).await?;
-    response.header = builder.header();
-    Ok(response)
+    let operation = Operation::Txn(&request);
+    let respond = async |mut builder: ResponseBuilder<'_>| {
+        let mut response = builder.txn(&request).await?;
+        response.header = builder.header();
+        Ok(response)
+    };
+    let at_leader =
+        async { respond(run(access, operation, request.encoded_len(), reservation).await?).await };
+    if !operation.is_serializable() {
+        return at_leader.await;
+    }
+    // As for a serializable range, ask the leader while there is one, and otherwise start again with any replica.
+    tokio::select! {
+        biased;
+        () = access.store.leader_lost() => {}
+        response = at_leader => return response,
+    }
+    reservation.resize(0)?;
+    let builder = Box::pin(run_at_any_replica(access, operation, reservation)).await?;
+    respond(builder).await
 }
 
 pub(super) async fn compact(
@@ -132,12 +141,12 @@ pub(super) async fn compact(
     Ok(HeaderResponse { header })
 }
 
-/// Validates a request, and checks `bytes`, its encoded size, against `write_bytes`. That limit also applies to a
-/// transaction that only reads.
+/// Validates a request, and checks `bytes`, its encoded size, against `write_bytes`. As in etcd, a transaction of
+/// ranges is exempt from that limit.
 fn check_request(store: &Store, operation: Operation<'_>, bytes: usize) -> Result<()> {
     let limits = store.settings.limits();
     operation.check(limits.operations)?;
-    match bytes > limits.write_bytes {
+    match bytes > limits.write_bytes && !operation.has_only_ranges(|_| true) {
         true => Err(TOO_LARGE),
         false => Ok(()),
     }
@@ -152,8 +161,7 @@ async fn run<'a>(
     reservation: &'a mut Reservation,
 ) -> Result<ResponseBuilder<'a>> {
     check_request(access.store, operation, bytes)?;
-    let mut transaction = Transaction::from(translate(operation)?);
-    collect_reads(operation, &mut transaction.reads)?;
+    let transaction = to_transaction(operation)?;
     let committed = if upload::is_needed(access.store, &transaction, bytes) {
         Box::pin(upload::commit(access, &transaction)).await?
     } else if transaction
@@ -166,13 +174,29 @@ async fn run<'a>(
     } else {
         Box::pin(run_read_only(access, transaction)).await?
     };
+    Ok(ResponseBuilder::new(access.store, reservation, committed))
+}
+
+/// Validates a transaction of serializable ranges, and runs it at any replica. The result may be stale.
+async fn run_at_any_replica<'a>(
+    access: StoreAccess<'a>,
+    operation: Operation<'_>,
+    reservation: &'a mut Reservation,
+) -> Result<ResponseBuilder<'a>> {
+    operation.check(access.store.settings.limits().operations)?;
+    let sessions = access.store.sessions();
+    let source = ReadSource::Replica(&sessions.replica);
+    let committed = query(access, source, to_transaction(operation)?).await??;
     Ok(ResponseBuilder {
-        store: access.store,
-        reservation,
-        next_change: Position::after(committed.revision - u64::from(committed.changes > 0)),
-        steps_consumed: 0,
-        committed,
+        is_leaderless: true,
+        ..ResponseBuilder::new(access.store, reservation, committed)
     })
+}
+
+fn to_transaction(operation: Operation<'_>) -> Result<Transaction<'_>> {
+    let mut transaction = Transaction::from(translate(operation)?);
+    collect_reads(operation, &mut transaction.reads)?;
+    Ok(transaction)
 }
 
 /// Runs a transaction that fits into one command. Names the caller if the store's version supports that.
@@ -211,19 +235,24 @@ fn is_release(txn: &Txn<'_>) -> bool {
 /// Runs a read-only transaction as a query. Falls back to a command if the transaction compares too many keys for a
 /// query.
 async fn run_read_only(access: StoreAccess<'_>, transaction: Transaction<'_>) -> Result<Committed> {
-    let (sessions, level) = (access.store.sessions(), QueryLevel::Linearizable);
-    if !access.store.takes_callers() {
-        return Ok(sessions
-            .reads
-            .ask(&Check(transaction.txn), level)
-            .await?
-            .value()??);
-    }
-    let query = As(access.caller, transaction);
-    match sessions.reads.ask(&query, level).await?.value()? {
-        Err(Refused::TooLarge) => commit(access, query.1).await,
+    let sessions = access.store.sessions();
+    let source = ReadSource::Session(&sessions.reads);
+    match query(access, source, transaction.clone()).await? {
+        Err(Refused::TooLarge) => commit(access, transaction).await,
         checked => Ok(checked?),
     }
+}
+
+/// Evaluates a read-only transaction at `source`. Names the caller if the store's version supports that.
+async fn query(
+    access: StoreAccess<'_>,
+    source: ReadSource<'_>,
+    transaction: Transaction<'_>,
+) -> Result<std::result::Result<Committed, Refused>> {
+    Ok(match access.store.takes_callers() {
+        true => source.ask(&As(access.caller, transaction)).await?.value()?,
+        false => source.ask(&Check(transaction.txn)).await?.value()?,
+    })
 }
 
 /// Adds to `reads` the key ranges that the response may reveal, in either branch of a transaction. The state machine
@@ -319,9 +348,22 @@ struct ResponseBuilder<'a> {
     /// The position (revision, and number within it) of the first change that the walk has not passed yet. A read just
     /// before this position sees the state at the current point of the transaction.
     next_change: Position,
+    /// Whether any replica may answer the reads, instead of only the leader.
+    is_leaderless: bool,
 }
 
-impl ResponseBuilder<'_> {
+impl<'a> ResponseBuilder<'a> {
+    fn new(store: &'a Store, reservation: &'a mut Reservation, committed: Committed) -> Self {
+        Self {
+            store,
+            reservation,
+            next_change: Position::after(committed.revision - u64::from(committed.changes > 0)),
+            steps_consumed: 0,
+            committed,
+            is_leaderless: false,
+        }
+    }
+
     fn header(&self) -> Option<ResponseHeader> {
         self.store.header(self.committed.revision)
     }
@@ -358,6 +400,7 @@ impl ResponseBuilder<'_> {
             self.store,
             request,
             position,
+            self.is_leaderless,
             self.reservation,
         ))
         .await;

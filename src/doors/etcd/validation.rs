@@ -22,13 +22,29 @@ pub(super) enum Operation<'a> {
 }
 
 impl<'a> Operation<'a> {
-    /// Returns the request that `op` contains. Fails if it contains none.
+    /// Returns the request that `op` contains. Fails if it contains none. The decoders never leave several in it.
     pub(super) fn of(op: &'a RequestOp) -> Result<Self> {
         let range = op.request_range.as_deref().map(Self::Range);
         let put = op.request_put.as_deref().map(Self::Put);
         let delete = op.request_delete_range.as_deref().map(Self::Delete);
         let txn = op.request_txn.as_deref().map(Self::Txn);
         range.or(put).or(delete).or(txn).ok_or(NO_KEY)
+    }
+
+    /// Returns whether this is a transaction whose operations, in both branches, are all ranges that pass `test`.
+    pub(super) fn has_only_ranges(self, test: fn(&RangeRequest) -> bool) -> bool {
+        let Self::Txn(txn) = self else {
+            return false;
+        };
+        let mut all = txn.success.iter().chain(&txn.failure);
+        all.all(|op| op.request_range.as_deref().is_some_and(test))
+    }
+
+    /// Returns whether this is a transaction whose client accepts a stale answer, because it consists of serializable
+    /// ranges. etcd also counts a transaction without operations. The door does not, because such a transaction checks
+    /// a lock, for example, and its client has asked for nothing stale.
+    pub(super) fn is_serializable(self) -> bool {
+        self.has_only_ranges(|it| it.serializable) && !self.has_only_ranges(|_| false)
     }
 
     /// Validates the request. In a transaction, `operations_max` limits the length of each of the three lists: the

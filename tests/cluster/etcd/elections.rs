@@ -63,7 +63,7 @@ fn a_lock_goes_to_those_who_wait_in_their_order_unless_they_have_gone() {
         );
     });
     let unknown = door.post("lock/lock", "", &request(99).to_string());
-    unknown.demand_refusal(404, 5, "etcdserver: requested lease not found");
+    unknown.demand_refusal(500, 2, "etcdserver: requested lease not found");
 
     let grpc = Grpc::connect(&door);
     let without_lease = grpc

@@ -260,3 +260,62 @@ fn a_stream_sends_values_of_which_only_one_fits_into_the_budget() {
         assert!(stream.receive().unwrap().field(1).field(2).field(5).0 == value);
     }
 }
+
+#[test]
+fn the_message_that_fills_the_limit_of_a_stream_has_the_header_and_the_count() {
+    let cluster = cluster(1);
+    let door = door_with(&cluster, &["--max-txn-ops", "17000"]);
+    let grpc = Grpc::connect(&door);
+    let listed = put_all(&grpc, (0..3_000).map(|it| format!("k/{it:04}")), "");
+    put_all(&grpc, (0..17_000).map(|it| format!("other/{it}")), "");
+    let mut stream = grpc.open("KV/RangeStream");
+    stream.send_only(
+        &Message::of("k/")
+            .with(2, "k0")
+            .with_number(3, 500)
+            .with_number(4, listed),
+    );
+    let page = stream.receive().unwrap().field(1);
+    assert_eq!(
+        (page.all(2).len(), page.revision(), page.number(4)),
+        (500, listed + 1, 3_000)
+    );
+}
+
+#[test]
+fn a_revision_that_is_too_large_for_a_watcher_is_reported_as_compacted() {
+    let cluster = cluster(1);
+    let door = door_with(&cluster, &["--memory-budget", "64MiB"]);
+    let (grpc, all) = (Grpc::connect(&door), Message::of("k/").with(2, "k0"));
+    for number in 0..12 {
+        grpc.put(&format!("k/{number}"), vec![7; 1_400_000]);
+    }
+    let deleted = grpc.call("KV/DeleteRange", &all).unwrap().revision();
+    let mut watch = grpc.watch(&all.with_number(3, deleted).with_number(6, 1));
+    let ended = watch.receive().unwrap();
+    assert_eq!([4, 5].map(|tag| ended.number(tag)), [1, deleted + 1]);
+}
+
+#[test]
+fn only_a_write_has_the_limit_of_writes_and_a_far_larger_json_still_gets_its_refusal() {
+    let cluster = cluster(1);
+    let door = Door::start(&cluster);
+    let grpc = Grpc::connect(&door);
+    let compare = Message::default()
+        .with_number(2, 3)
+        .with(3, "a")
+        .with(7, vec![7; 1_700_000]);
+    let with = |tag| {
+        Message::default()
+            .with(1, &compare)
+            .with(3, Message::default().with(tag, Message::of("a")))
+    };
+    assert_eq!(grpc.call("KV/Txn", &with(1)).unwrap().all(3).len(), 1);
+    assert_eq!(
+        grpc.call("KV/Txn", &with(2)).unwrap_err().1,
+        "etcdserver: request is too large"
+    );
+    let body = json!({"key": base64("a"), "value": "A".repeat(30_000_000)}).to_string();
+    door.post("kv/put", "", &body)
+        .demand_refusal(429, 8, "grpc: received message larger than max");
+}

@@ -2,6 +2,7 @@
 //!
 //! * `door` — the process, and a client of its JSON.
 //! * `grpc` — a client of its gRPC, which shares no code with the door.
+//! * `ambiguity` — requests that could be read in two ways.
 //! * `bounds` — callers that take too much, or go away, and nodes that are full.
 //! * `bursts` — thousands of small messages at once, and connections that the door ends.
 //! * `calls` — keys, leases and refusals, and the door of `dev`.
@@ -18,6 +19,7 @@
 pub(crate) mod door;
 mod grpc;
 
+mod ambiguity;
 mod bounds;
 mod bursts;
 mod calls;

@@ -72,7 +72,14 @@ fn a_door_says_when_there_is_no_quorum_and_serves_again_with_one() {
     door.http.says("/health", 503, r#""health":"false""#);
     door.http
         .says("/readyz/linearizable_read", 503, "no leader");
-    door.http.says("/livez", 200, "ok");
+    for probe in [
+        "/livez",
+        "/readyz?exclude=linearizable_read",
+        "/readyz/serializable_read",
+    ] {
+        door.http.says(probe, 200, "ok");
+    }
+    door.http.says("/readyz/other", 404, "Not Found");
     door.http.says("/health?serializable=true", 200, "true");
     let probed = Grpc::connect(&door).call("/grpc.health.v1.Health/Check", &Message::default());
     assert_eq!(probed.unwrap().number(1), 1);
@@ -188,7 +195,18 @@ fn without_a_quorum_serializable_reads_go_on_at_whichever_node_is_left_and_renew
             &json!({"key": base64("a"), "serializable": true}),
         );
         assert_eq!(read["kvs"][0]["value"], base64("kept"));
-        if let Some(socket) = renewal {
+        let range = json!({"request_range": {"key": base64("a"), "serializable": true}});
+        let read = door.call("kv/txn", &json!({"success": [range]}));
+        assert_eq!(
+            read["responses"][0]["response_range"]["kvs"][0]["value"],
+            base64("kept")
+        );
+        door.call("cluster/member/list", &json!({}));
+        let members = is_leader_left
+            .then(|| door.send("cluster/member/list", "", r#"{"linearizable": true}"#));
+        let guard =
+            is_leader_left.then(|| door.send("kv/txn", "", r#"{"compare": [{"key": "YQ=="}]}"#));
+        for socket in [renewal, members, guard].into_iter().flatten() {
             let said = std::io::read_to_string(socket).unwrap();
             assert!(said.contains(" 503 "), "{said}");
         }
@@ -241,4 +259,29 @@ fn a_standalone_door_and_a_gateway_wait_for_nodes_that_start_with_them() {
     cluster.nodes[0].start();
     door.http.says("/health", 200, r#""health":"true""#);
     http.says("/health", 200, "");
+}
+
+#[test]
+fn a_call_whose_client_gives_up_is_counted_with_its_time() {
+    let cluster = cluster(1);
+    let door = Door::start(&cluster);
+    cluster.nodes[0].pause();
+    let socket = door.send("kv/put", "", r#"{"key": "YQ=="}"#);
+    let labels = r#"grpc_method="Put",grpc_service="etcdserverpb.KV",grpc_type="unary"} 1"#;
+    door.http.says(
+        "/metrics",
+        200,
+        &format!("grpc_server_started_total{{{labels}"),
+    );
+    drop(socket);
+    door.http.says(
+        "/metrics",
+        200,
+        &format!(r#"grpc_server_handled_total{{grpc_code="Canceled",{labels}"#),
+    );
+    door.http.says(
+        "/metrics",
+        200,
+        &format!("grpc_server_handling_seconds_count{{{labels}"),
+    );
 }

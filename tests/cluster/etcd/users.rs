@@ -46,14 +46,15 @@ fn a_token_is_valid_at_each_door_for_the_keys_of_its_roles_until_its_user_goes()
         ("auth/user/list", &json!({})),
         ("auth/disable", &json!({})),
     ] {
-        other
-            .post(path, &app, &request.to_string())
-            .demand_refusal(403, 7, DENIED);
-        other.post(path, "", &request.to_string()).demand_refusal(
-            400,
-            3,
-            "etcdserver: user name is empty",
-        );
+        // As in etcd, the services for locks and elections give each refusal the code `Unknown`.
+        let [denied, anonymous] = match *request == lock {
+            true => [(500, 2); 2],
+            false => [(403, 7), (400, 3)],
+        };
+        let answer = other.post(path, &app, &request.to_string());
+        answer.demand_refusal(denied.0, denied.1, DENIED);
+        let answer = other.post(path, "", &request.to_string());
+        answer.demand_refusal(anonymous.0, anonymous.1, "etcdserver: user name is empty");
     }
     assert_eq!(
         other.post("maintenance/snapshot", &app, "").message()["error"]["message"],
@@ -207,4 +208,24 @@ fn watchers_and_lease_guards_of_rust_go_on_when_users_are_enabled() {
             .then_some(())
             .ok_or(before.check())
     });
+}
+
+#[test]
+fn a_grpc_stream_ends_when_a_watcher_loses_its_right_so_that_the_client_learns_why() {
+    let cluster = cluster(1);
+    let door = Door::start(&cluster);
+    let grpc = Grpc::connect(&door);
+    let mut watch = grpc.watch(&Message::of("a"));
+    enable_users(&door);
+    assert_eq!(watch.receive().unwrap_err().0, 14);
+    let mut again = grpc.open("Watch/Watch");
+    again.send(&Message::default().with(1, Message::of("a")));
+    assert!(
+        again
+            .receive()
+            .unwrap()
+            .field(6)
+            .0
+            .ends_with(b"user name is empty")
+    );
 }

@@ -4,8 +4,9 @@
 //! A field is declared as `tag name: Type = (protobuf encoding)`. `as "..."` gives its name in JSON, and `[...]` lists
 //! the values of an enum.
 
-use super::json::{Json, is_name_of};
+use super::json::{Json, SeenFields, is_name_of};
 use super::messages::{ResponseHeader, messages};
+use super::oneof::Fields;
 use bytes::Bytes;
 use serde_json::{Map, Value};
 

@@ -1,13 +1,17 @@
 //! The two encodings in which the etcd proxy exchanges messages with its clients: gRPC and JSON.
 
 use super::json::Json;
+use super::oneof::Fields;
 use crate::etcd::failure::{Code, Failure};
 use std::fmt::Display;
 
 /// A request or response that can be encoded both as protobuf and as JSON.
-pub(in crate::etcd) trait Message: prost::Message + Json + 'static {}
+pub(in crate::etcd) trait Message:
+    prost::Message + Json + Fields + 'static
+{
+}
 
-impl<T: prost::Message + Json + 'static> Message for T {}
+impl<T: prost::Message + Json + Fields + 'static> Message for T {}
 
 /// The encoding of a call's messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -5,10 +5,18 @@
 //! * An enum value is written as its name.
 //! * A field that has its default value is omitted.
 
-use base64::Engine;
-use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
+use super::oneof::Fields;
+use base64::engine::general_purpose::{GeneralPurpose, NO_PAD_INDIFFERENT, STANDARD};
+use base64::{Engine, alphabet};
 use bytes::Bytes;
-use serde_json::Value;
+use serde_json::{Number, Value};
+use std::iter::once;
+
+/// Decodes base64 with or without padding. Like etcd, it ignores the spare bits of the last character.
+const DECODER: GeneralPurpose = GeneralPurpose::new(
+    &alphabet::STANDARD,
+    NO_PAD_INDIFFERENT.with_decode_allow_trailing_bits(true),
+);
 
 /// A field or message that has a JSON form. `write` converts it to JSON, and `read` converts it back. An error of
 /// `read` says what was expected.
@@ -28,30 +36,61 @@ pub(in crate::etcd) trait Json: Default + PartialEq {
     }
 }
 
-/// Returns whether a name in a request refers to `field`. Case and underscores are ignored, so `rangeEnd` matches
-/// `range_end`.
+/// Returns whether a name in a request refers to `field`. As in etcd, that is the field's own name or its lower camel
+/// case, such as `range_end` or `rangeEnd`.
 pub(super) fn is_name_of(given: &str, field: &str) -> bool {
-    fn normalized(name: &str) -> impl Iterator<Item = u8> {
-        name.bytes()
-            .filter(|it| *it != b'_')
-            .map(|it| it.to_ascii_lowercase())
-    }
-    normalized(given).eq(normalized(field))
+    let after_underscore = once(false).chain(field.bytes().map(|it| it == b'_'));
+    let camel_case = field
+        .bytes()
+        .zip(after_underscore)
+        .filter_map(|it| match it {
+            (b'_', _) => None,
+            (byte, true) => Some(byte.to_ascii_uppercase()),
+            (byte, false) => Some(byte),
+        });
+    given == field || given.bytes().eq(camel_case)
 }
 
-/// Parses an integer from a JSON number or string.
+/// The fields that an object of a request has named so far.
+#[derive(Default)]
+pub(super) struct SeenFields {
+    /// One bit for each tag.
+    tags: u128,
+    has_alternative: bool,
+}
+
+impl SeenFields {
+    /// Records a field of the message `M`, and returns whether it has a value. Fails if the object has the field under
+    /// both its names, or has two alternatives of a `oneof`. One of the two values would have to be ignored.
+    pub(super) fn insert<M: Fields>(&mut self, tag: u32, value: &Value) -> Result<bool, String> {
+        if self.tags & (1 << tag) != 0 {
+            return Err("the field is given twice".to_owned());
+        }
+        self.tags |= 1 << tag;
+        if !value.is_null()
+            && M::ALTERNATIVES.contains(&tag)
+            && std::mem::replace(&mut self.has_alternative, true)
+        {
+            return Err("the object already has an alternative to this field".to_owned());
+        }
+        Ok(!value.is_null())
+    }
+}
+
+/// Parses an integer from a JSON number, or from a string that contains one.
 fn number<T: std::str::FromStr>(value: &Value) -> Result<T, String> {
-    let text = value
-        .as_str()
-        .map_or_else(|| value.to_string(), str::to_owned);
-    // Some encoders write every number as a float with 14 significant digits, so accept a float that has an integer
-    // value. From 1e14 on, such a float may have been rounded, and is rejected.
-    let float = || text.parse::<f64>().ok().filter(|it| it.abs() < 1e14);
-    let integer = text
-        .parse()
-        .ok()
-        .or_else(|| float()?.to_string().parse().ok());
-    integer.ok_or_else(|| {
+    let parse = |number: Number| {
+        // Some encoders write every number as a float with 14 significant digits, so accept a float that has an integer
+        // value. From 1e14 on, such a float may have been rounded, and is rejected. Adding zero turns -0 into 0.
+        let float = || number.as_f64().filter(|it| it.abs() < 1e14);
+        let integer = number.to_string().parse().ok();
+        integer.or_else(|| (float()? + 0.0).to_string().parse().ok())
+    };
+    let number = match value.as_str() {
+        Some(text) => text.parse().ok(),
+        None => value.as_number().cloned(),
+    };
+    number.and_then(parse).ok_or_else(|| {
         "expected a whole number; write one of more than 14 digits in full".to_owned()
     })
 }
@@ -89,7 +128,8 @@ impl Json for i32 {
     fn read_named(value: &Value, names: &[&str]) -> Result<Self, String> {
         match (0..).zip(names).find(|(_, name)| value == **name) {
             Some((number, _)) => Ok(number),
-            None => number(value).map_err(|_| format!("expected one of {}", names.join(", "))),
+            None if names.is_empty() || value.is_number() => number(value),
+            None => Err(format!("expected one of {}", names.join(", "))),
         }
     }
 }
@@ -122,17 +162,15 @@ impl Json for Bytes {
     }
 
     fn read(value: &Value) -> Result<Self, String> {
-        // Convert to the standard alphabet without padding. This also accepts the URL-safe alphabet, and the line
-        // breaks that the program `base64` writes.
+        // Also accept the URL-safe alphabet, and the line breaks that the program `base64` writes.
         let to_standard = |byte: u8| match byte {
             b'-' => Some(b'+'),
             b'_' => Some(b'/'),
-            b'=' | b'\n' | b'\r' => None,
+            b'\n' | b'\r' => None,
             _ => Some(byte),
         };
         let text = value.as_str().ok_or("expected a string in base64")?;
-        let bytes =
-            STANDARD_NO_PAD.decode(text.bytes().filter_map(to_standard).collect::<Vec<_>>());
+        let bytes = DECODER.decode(text.bytes().filter_map(to_standard).collect::<Vec<_>>());
         Ok(bytes.map_err(|_| "expected a string in base64")?.into())
     }
 }

@@ -3,24 +3,37 @@
 //! The declarations simplify etcd's `.proto` files in two ways that keep them compatible on the wire. The alternatives
 //! of a `oneof` are separate fields, and messages with the same layout share a type.
 
-use super::json::{Json, is_name_of};
+use super::json::{Json, SeenFields, is_name_of};
+use super::oneof::Fields;
 use bytes::{Buf, BufMut, Bytes};
 use prost::encoding::{DecodeContext, WireType};
 use prost::{DecodeError, Message};
 use serde_json::{Map, Value};
 
 /// Declares protobuf messages and their JSON conversion. A field is declared as `tag name as "jsonName": Type =
-/// (protobuf encoding) [ENUM_VALUES];`. The JSON name and the enum values are optional.
+/// (protobuf encoding) [ENUM_VALUES];`. The JSON name and the enum values are optional. `one_of[TAGS]` after the name of
+/// a message lists the fields that are alternatives.
 ///
 /// In the expansion, `[$($json,)? stringify!($field)][0]` selects the JSON name if there is one, and otherwise the name
 /// of the field.
 macro_rules! messages {
-    ($($message:ident {
+    ($($message:ident $(one_of[$($alternative:literal),*])? {
         $($tag:tt $field:ident $(as $json:literal)?: $type:ty = ($($encoding:tt)*) $([$($name:ident),*])?;)*
     })*) => {$(
         #[derive(Clone, PartialEq, prost::Message)]
         pub(in crate::etcd) struct $message {
             $(#[prost($($encoding)*, tag = $tag)] pub(in crate::etcd) $field: $type,)*
+        }
+
+        #[allow(unused_variables, reason = "one message has no fields")]
+        impl Fields for $message {
+            const ALTERNATIVES: &[u32] = &[$($($alternative),*)?];
+
+            fn clear_field(&mut self, tag: u32) {
+                $(if tag == $tag {
+                    self.$field = Default::default();
+                })*
+            }
         }
 
         #[allow(unused_mut, unused_variables, reason = "one message has no fields")]
@@ -35,11 +48,14 @@ macro_rules! messages {
             }
 
             fn read(value: &Value) -> Result<Self, String> {
-                let mut message = Self::default();
+                let (mut message, mut seen) = (Self::default(), SeenFields::default());
                 for (name, value) in value.as_object().ok_or("expected an object")? {
-                    $(if !value.is_null() && is_name_of(name, [$($json,)? stringify!($field)][0]) {
+                    let in_field = |why: String| format!("{name}: {why}");
+                    $(if is_name_of(name, [$($json,)? stringify!($field)][0])
+                        && seen.insert::<Self>($tag, value).map_err(in_field)?
+                    {
                         let read = Json::read_named(value, &[$($(stringify!($name)),*)?]);
-                        message.$field = read.map_err(|why| format!("{name}: {why}"))?;
+                        message.$field = read.map_err(in_field)?;
                     })*
                 }
                 Ok(message)
@@ -116,7 +132,7 @@ messages! {
         2 deleted: i64 = (int64);
         3 prev_kvs: Vec<KeyValue> = (message, repeated);
     }
-    RequestOp {
+    RequestOp one_of[1, 2, 3, 4] {
         1 request_range: Option<Box<RangeRequest>> = (message, optional, boxed);
         2 request_put: Option<Box<PutRequest>> = (message, optional, boxed);
         3 request_delete_range: Option<Box<DeleteRangeRequest>> = (message, optional, boxed);
@@ -128,7 +144,7 @@ messages! {
         3 response_delete_range: Option<Box<DeleteRangeResponse>> = (message, optional, boxed);
         4 response_txn: Option<Box<TxnResponse>> = (message, optional, boxed);
     }
-    Compare {
+    Compare one_of[4, 5, 6, 7, 8] {
         1 result: i32 = (int32) [EQUAL, GREATER, LESS, NOT_EQUAL];
         2 target: i32 = (int32) [VERSION, CREATE, MOD, VALUE, LEASE];
         3 key: Bytes = (bytes = "bytes");
@@ -151,12 +167,13 @@ messages! {
     }
     CompactionRequest {
         1 revision: i64 = (int64);
+        2 physical: bool = (bool);
     }
     Empty {}
     HeaderResponse {
         1 header: Option<ResponseHeader> = (message, optional);
     }
-    WatchRequest {
+    WatchRequest one_of[1, 2, 3] {
         1 create_request: Option<WatchCreateRequest> = (message, optional);
         2 cancel_request: Option<WatchCancelRequest> = (message, optional);
         3 progress_request: Option<Empty> = (message, optional);
@@ -257,6 +274,9 @@ messages! {
     MoveLeaderRequest {
         1 target_id as "targetID": u64 = (uint64);
     }
+    MemberListRequest {
+        1 linearizable: bool = (bool);
+    }
     MemberListResponse {
         1 header: Option<ResponseHeader> = (message, optional);
         2 members: Vec<Member> = (message, repeated);
@@ -294,6 +314,7 @@ messages! {
         10 is_learner as "isLearner": bool = (bool);
         11 storage_version as "storageVersion": String = (string);
         12 db_size_quota as "dbSizeQuota": i64 = (int64);
+        13 downgrade_info as "downgradeInfo": Option<Empty> = (message, optional);
     }
 }
 

@@ -7,6 +7,7 @@ mod coalescing_socket;
 mod dialect;
 mod json;
 pub(super) mod messages;
+mod oneof;
 mod pacing;
 mod request_reader;
 mod response_writer;

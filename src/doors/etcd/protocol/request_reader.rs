@@ -5,7 +5,7 @@ use super::backlog::Backlog;
 use super::dialect::{Encoding, Message, PREFIX_BYTES, malformed};
 use super::messages::TxnRequest;
 use super::pacing::Throttle;
-use super::transaction;
+use super::{oneof, transaction};
 use crate::body_worker::BodyWorker;
 use crate::etcd::failure::{Code, Failure, GONE, Result, TOO_FAR_AHEAD, TOO_MANY_OPERATIONS};
 use crate::etcd::limits::{INLINE_ITEMS_MAX, ITEM_BYTES, RequestLimits, SMALL_BYTES_MAX};
@@ -13,7 +13,6 @@ use crate::memory_pool::{MemoryPool, Reservation, ReserveError};
 use bytes::{Buf, Bytes, BytesMut};
 use http_body_util::BodyExt;
 use hyper::body::{Body, Incoming};
-use serde_json::Value;
 use std::any::Any;
 
 /// The source of a request's bytes.
@@ -137,17 +136,30 @@ impl RequestReader {
         Ok(())
     }
 
-    /// Discards the buffer. For JSON, also reads and discards the rest of the body, up to the size limit. A client that
-    /// is still sending would otherwise miss the error response.
+    /// Discards the buffer. For JSON, also reads and discards the rest of the body, up to `drained_bytes`. A client
+    /// that is still sending would otherwise miss the error response.
     async fn discard_input(&mut self) {
         let mut read_bytes = std::mem::take(&mut self.buffer).len();
         self.reservation.force_resize(0);
         while self.encoding == Encoding::Json
-            && read_bytes <= self.limits.json_bytes()
+            && read_bytes <= self.limits.drained_bytes()
             && let Some(body) = &mut self.body
             && let Ok(Some(data)) = body.next().await
         {
             read_bytes += data.len();
+        }
+    }
+
+    /// Fails if the buffer holds more than the single message of a call may have.
+    fn check_unary_size(&self) -> Result<()> {
+        match self.encoding {
+            Encoding::Json => check_size(self.buffer.len(), self.limits.json_bytes()),
+            Encoding::Grpc => match grpc_message_size(&self.buffer, self.limits)? {
+                Some(bytes) if self.buffer.len() > PREFIX_BYTES + bytes => {
+                    Err(malformed("another one follows it"))
+                }
+                Some(_) | None => Ok(()),
+            },
         }
     }
 
@@ -161,19 +173,9 @@ impl RequestReader {
         worker: &BodyWorker,
     ) -> Result<M> {
         while self.body.is_some() {
-            if let Err(failure) = self.receive().await {
+            if let Err(failure) = self.receive().await.and_then(|()| self.check_unary_size()) {
                 self.discard_input().await;
                 return Err(failure);
-            }
-            match self.encoding {
-                Encoding::Json => check_size(self.buffer.len(), self.limits.json_bytes())?,
-                Encoding::Grpc => {
-                    if grpc_message_size(&self.buffer, self.limits)?
-                        .is_some_and(|it| self.buffer.len() > PREFIX_BYTES + it)
-                    {
-                        return Err(malformed("another one follows it"));
-                    }
-                }
             }
         }
         let (encoding, limits, mut buffer) =
@@ -246,8 +248,8 @@ fn take_message<M: Message>(
     };
     let (mut message, mut items) = (M::default(), 0);
     match (&mut message as &mut dyn Any).downcast_mut::<TxnRequest>() {
-        Some(txn) => *txn = transaction::decode(frame, limits, 0, &mut items)?,
-        None => message.merge(frame).map_err(malformed)?,
+        Some(txn) => transaction::merge(txn, frame, limits, 0, &mut items)?,
+        None => message = oneof::decode(frame)?,
     }
     Ok(Some((message, items)))
 }
@@ -297,7 +299,7 @@ fn split_front(buffer: &mut BytesMut, bytes: usize) -> Bytes {
 }
 
 fn parse_json<M: Message>(text: &[u8], limits: RequestLimits) -> Result<M> {
-    let value: Value = serde_json::from_slice(text).map_err(malformed)?;
+    let value = margay_json::parse(text).map_err(malformed)?;
     let message = M::read(&value).map_err(malformed)?;
     check_size(message.encoded_len(), limits.message_bytes())?;
     Ok(message)

@@ -10,7 +10,7 @@
 use super::dialect::{Encoding, Message, PREFIX_BYTES};
 use super::messages::RangeResponse;
 use super::unread_counter::UnreadCounter;
-use crate::etcd::failure::{Failure, GONE, Result};
+use crate::etcd::failure::{Failure, GONE, Result, TIMED_OUT};
 use crate::etcd::limits::{CONTENDED_STALL_TIMEOUT, SMALL_BYTES_MAX, STALL_TIMEOUT};
 use crate::listening::CallGuard;
 use crate::memory_pool::{MemoryPool, Reservation};
@@ -255,7 +255,7 @@ impl ResponseWriter {
         }
         self.is_mid_message = true;
         let encoded = match bytes > INLINE_ENCODE_BYTES_MAX {
-            true => spawn_blocking(encoded).await.map_err(|_| GONE)?,
+            true => spawn_blocking(encoded).await.map_err(|_| TIMED_OUT)?,
             false => encoded(),
         };
         match encoding {
@@ -389,6 +389,10 @@ impl ResponseWriter {
             () = contended => Err(GONE),
             () = sleep(STALL_TIMEOUT), if self.hang_up.is_none() => Err(GONE),
         }
+    }
+
+    pub(in crate::etcd) const fn encoding(&self) -> Encoding {
+        self.encoding
     }
 
     /// Waits until the client has gone.

@@ -5,26 +5,27 @@
 //! the limit. It also allows deeper nesting than `prost` does.
 
 use super::dialect::malformed;
-use super::messages::{Compare, RequestOp, TxnRequest};
+use super::messages::{RequestOp, TxnRequest};
+use super::oneof::{self, Alternative};
 use crate::etcd::failure::{Result, TOO_MANY_OPERATIONS};
 use crate::etcd::limits::{RequestLimits, TXN_DEPTH_MAX};
 use bytes::Bytes;
 use prost::Message;
 use prost::encoding::{DecodeContext, WireType, decode_key, skip_field};
 
-/// Decodes a transaction at nesting level `depth`, which is 0 at the top. Adds the number of its comparisons and
-/// operations to `items`, including the nested ones.
-pub(super) fn decode(
+/// Decodes a transaction at nesting level `depth`, which is 0 at the top, and appends its lists to those of `txn`. Adds
+/// the number of its comparisons and operations to `items`, including the nested ones.
+pub(super) fn merge(
+    txn: &mut TxnRequest,
     mut bytes: Bytes,
     limits: RequestLimits,
     depth: usize,
     items: &mut usize,
-) -> Result<TxnRequest> {
-    let mut txn = TxnRequest::default();
+) -> Result<()> {
     while let Some((tag, field)) = next_field(&mut bytes)? {
         *items += 1;
         match tag {
-            1 => txn.compare.push(Compare::decode(field).map_err(malformed)?),
+            1 => txn.compare.push(oneof::decode(field)?),
             2 => txn
                 .success
                 .push(decode_operation(field, limits, depth, items)?),
@@ -44,7 +45,7 @@ pub(super) fn decode(
             return Err(TOO_MANY_OPERATIONS);
         }
     }
-    Ok(txn)
+    Ok(())
 }
 
 fn decode_operation(
@@ -53,14 +54,22 @@ fn decode_operation(
     depth: usize,
     items: &mut usize,
 ) -> Result<RequestOp> {
-    let mut op = RequestOp::default();
+    fn merge_into<M: Message + Default>(message: &mut Option<M>, field: Bytes) -> Result<()> {
+        let merged = message.get_or_insert_default().merge(field);
+        merged.map_err(malformed)
+    }
+    let (mut op, mut alternative) = (RequestOp::default(), Alternative::default());
     while let Some((tag, field)) = next_field(&mut bytes)? {
+        alternative.choose(&mut op, tag);
         match tag {
-            1 => op.request_range = Some(Message::decode(field).map_err(malformed)?),
-            2 => op.request_put = Some(Message::decode(field).map_err(malformed)?),
-            3 => op.request_delete_range = Some(Message::decode(field).map_err(malformed)?),
+            1 => merge_into(&mut op.request_range, field)?,
+            2 => merge_into(&mut op.request_put, field)?,
+            3 => merge_into(&mut op.request_delete_range, field)?,
             4 if depth >= TXN_DEPTH_MAX => return Err(TOO_MANY_OPERATIONS),
-            4 => op.request_txn = Some(decode(field, limits, depth + 1, items)?.into()),
+            4 => {
+                let nested = op.request_txn.get_or_insert_default();
+                merge(nested, field, limits, depth + 1, items)?;
+            }
             _ => {}
         }
     }
@@ -86,7 +95,18 @@ fn next_field(bytes: &mut Bytes) -> Result<Option<(u32, Bytes)>> {
 
 #[cfg(test)]
 mod tests {
+    use super::super::messages::Compare;
     use super::*;
+
+    fn decode(
+        bytes: Bytes,
+        limits: RequestLimits,
+        depth: usize,
+        items: &mut usize,
+    ) -> Result<TxnRequest> {
+        let mut txn = TxnRequest::default();
+        merge(&mut txn, bytes, limits, depth, items).map(|()| txn)
+    }
 
     fn nested(depth: usize) -> TxnRequest {
         (0..depth).fold(TxnRequest::default(), |inner, _| TxnRequest {

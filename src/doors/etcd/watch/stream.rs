@@ -17,7 +17,7 @@ use crate::etcd::credential::Credential;
 use crate::etcd::failure::{COMPACTED, Code, Failure, Result, TOO_LARGE, TOO_MANY};
 use crate::etcd::limits::EVENT_COPIES;
 use crate::etcd::protocol::messages::{WatchCreateRequest, WatchRequest, WatchResponse};
-use crate::etcd::protocol::{RequestReader, ResponseWriter};
+use crate::etcd::protocol::{Encoding, RequestReader, ResponseWriter};
 use crate::etcd::range::positive;
 use crate::etcd::store::Store;
 use crate::etcd::store_access::StoreAccess;
@@ -203,6 +203,9 @@ impl Stream<'_> {
     }
 
     /// Cancels the watchers whose keys the caller may no longer read.
+    ///
+    /// etcd's Go client would end such a watch without an error. A gRPC stream therefore ends as `Unavailable` instead.
+    /// The client then creates its watchers again, and reports the refusal of this one.
     async fn cancel_denied(&mut self) -> Result<()> {
         let access = StoreAccess {
             store: self.store,
@@ -213,6 +216,9 @@ impl Stream<'_> {
         let all: Vec<(i64, Bytes, Bytes)> =
             self.hub.ring().watchers(self.number).map(watched).collect();
         for (id, reason) in find_denied(access, all).await {
+            if self.writer.encoding() == Encoding::Grpc {
+                return Err(Failure::new(Code::Unavailable, reason));
+            }
             let mut response = self.response(id, self.revision);
             response.cancel_reason.clone_from(&reason);
             self.cancel(id, response).await?;
@@ -393,7 +399,10 @@ impl Stream<'_> {
             }
             Ok(Err(revision)) => self.cancel_as_compacted(id, revision).await,
             Err(failure) if failure == TOO_LARGE => {
+                // etcd's Go client reports a cancellation as an error only if it names a compaction. That error also
+                // makes a program list its keys again, instead of resuming at the same revision.
                 let mut response = self.response(id, 0);
+                response.compact_revision = (from + 1).cast_signed();
                 response.cancel_reason =
                     format!("the events of revision {from} are too large for one response");
                 self.cancel(id, response).await

@@ -124,6 +124,10 @@ func (a *accounts) next() (proto.Message, caller) {
 		return request, a.caller()
 	}
 	request := a.request()
+	if _, is := request.(*pb.MemberListRequest); is {
+		// etcd tells anyone who its members are.
+		return request, a.latest["root"]
+	}
 	if inverted(request.ProtoReflect()) {
 		// Whether etcd lets others ask for such a range depends on the shape of its tree of permissions.
 		return request, a.latest["root"]

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"os"
 	"slices"
@@ -14,6 +15,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.etcd.io/etcd/server/v3/etcdserver/api/v3election/v3electionpb"
+	"go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
@@ -37,6 +40,11 @@ func (o outcome) equals(other outcome) bool {
 	return o.code == other.code && o.text == other.text && slices.EqualFunc(o.answers, other.answers, proto.Equal)
 }
 
+// revision is that of the first answer.
+func (o outcome) revision() int64 {
+	return o.answers[0].(interface{ GetHeader() *pb.ResponseHeader }).GetHeader().GetRevision()
+}
+
 func (o outcome) String() (text string) {
 	if o.code != codes.OK {
 		return fmt.Sprintf("%v: %s", o.code, o.text)
@@ -47,52 +55,85 @@ func (o outcome) String() (text string) {
 	return text
 }
 
-// differential sends the same random requests to two new stores, and compares the answers.
+// side is one of the two stores.
+type side struct {
+	address string
+	link    *grpc.ClientConn
+	timeout time.Duration
+}
+
+func connect(address string, timeout time.Duration) side {
+	link, err := grpc.NewClient(address, grpc.WithTransportCredentials(insecure.NewCredentials()))
+	must(err)
+	return side{address, link, timeout}
+}
+
+// ask sends text as JSON, or the request as gRPC if text is empty. A store may report an outage at once or stay silent,
+// so both give the same outcome.
+func (s side) ask(request proto.Message, text, token string) (result outcome) {
+	ctx, cancel := context.WithTimeout(context.Background(), s.timeout)
+	defer cancel()
+	if text == "" {
+		result = askGRPC(ctx, s.link, request, token)
+	} else {
+		result = askJSON(ctx, s.address, request, text)
+	}
+	if result.code == codes.Unavailable || result.code == codes.DeadlineExceeded || ctx.Err() != nil {
+		return outcome{code: codes.Unavailable}
+	}
+	return result
+}
+
+// differential sends the same random requests to two stores with the same contents, and compares the answers.
 func differential() {
 	flags := flag.NewFlagSet("differential", flag.ExitOnError)
 	etcdAt, subjectAt := flags.String("etcd", "", "a real etcd"), flags.String("subject", "", "the store to judge")
 	seed, count := flags.Uint64("seed", 1, ""), flags.Int("requests", 3000, "")
 	differencesMax := flags.Int("differences", 1, "end after so many; later ones may follow from the first")
 	withAuth := flags.Bool("auth", false, "with users, roles and callers")
+	asJSON := flags.Bool("json", false, "send JSON instead of gRPC, except for streams")
+	hasQuorum := flags.Bool("quorum", true, "false if both stores have lost their quorum")
 	must(flags.Parse(os.Args[1:]))
-	connect := func(address string) *grpc.ClientConn {
-		link, err := grpc.NewClient(address, grpc.WithTransportCredentials(insecure.NewCredentials()))
-		must(err)
-		return link
-	}
-	etcd, subject := connect(*etcdAt), connect(*subjectAt)
-	d := &dice{Rand: rand.New(rand.NewPCG(*seed, 0)), revision: 1, uncompactable: map[int64]bool{}}
+	timeout := map[bool]time.Duration{true: 20 * time.Second, false: 200 * time.Millisecond}[*hasQuorum]
+	etcd, subject := connect(*etcdAt, timeout), connect(*subjectAt, timeout)
+	d := &dice{Rand: rand.New(rand.NewPCG(*seed, 0)), uncompactable: map[int64]bool{}, isJSON: *asJSON}
+	d.recordRevision(nil, etcd.ask(&pb.RangeRequest{Key: []byte("a"), Serializable: true}, "", "").revision())
 	users, next := newAccounts(d), func() (proto.Message, caller) { return d.request(), caller{} }
 	if *withAuth {
 		next = users.next
+	} else if !*hasQuorum {
+		next = func() (proto.Message, caller) { return d.requestInOutage(), caller{} }
 	}
 	refused, differences := 0, 0
 	for number := 1; number <= *count && differences < *differencesMax; number++ {
 		request, from := next()
-		wanted, got := ask(etcd, request, from.etcd), ask(subject, request, from.subject)
-		if wanted.code == codes.Unavailable || wanted.code == codes.DeadlineExceeded {
-			must(fmt.Errorf("seed %d, request %d: the real etcd fails on %v: %v", *seed, number, request, wanted))
+		text := ""
+		if path, _ := jsonRoute(request); *asJSON && path != "" {
+			text = d.asJSON(request)
+		}
+		wanted, got := etcd.ask(request, text, from.etcd), subject.ask(request, text, from.subject)
+		if wanted.code == codes.Unavailable && *hasQuorum {
+			must(fmt.Errorf("seed %d, request %d: the real etcd fails on %v %s", *seed, number, request, text))
 		}
 		// A serializable read may lag, but must catch up.
-		if read, _ := request.(*pb.RangeRequest); read.GetSerializable() {
+		if isSerializable(request) {
 			for end := time.Now().Add(2 * time.Second); !got.equals(wanted) && time.Now().Before(end); {
 				time.Sleep(10 * time.Millisecond)
-				got = ask(subject, request, from.subject)
+				got = subject.ask(request, text, from.subject)
 			}
 		}
 		if !got.equals(wanted) {
 			differences++
-			fmt.Printf("seed %d, request %d, at revision %d, compacted %d, from %q\n  %s {%s}\n  etcd:    %v\n  subject: %v\n",
+			fmt.Printf("seed %d, request %d, at revision %d, compacted %d, from %q\n  %s %s\n  etcd:    %v\n  subject: %v\n",
 				*seed, number, d.revision, d.compacted, from.name, proto.MessageName(request).Name(),
-				(prototext.MarshalOptions{}).Format(request), wanted, got)
+				cmp.Or(text, "{"+(prototext.MarshalOptions{}).Format(request)+"}"), wanted, got)
 		}
 		if wanted.code != codes.OK {
 			refused++
 			continue
 		}
 		users.learn(request, wanted, got)
-		header := wanted.answers[0].(interface{ GetHeader() *pb.ResponseHeader }).GetHeader()
-		d.recordRevision(request, header.GetRevision())
+		d.recordRevision(request, wanted.revision())
 		if compaction, is := request.(*pb.CompactionRequest); is {
 			d.compacted = compaction.Revision
 		}
@@ -104,9 +145,7 @@ func differential() {
 		*seed, *count, refused, d.revision)
 }
 
-func ask(link *grpc.ClientConn, request proto.Message, token string) outcome {
-	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
-	defer cancel()
+func askGRPC(ctx context.Context, link *grpc.ClientConn, request proto.Message, token string) outcome {
 	if token != "" {
 		ctx = metadata.AppendToOutgoingContext(ctx, "token", token)
 	}
@@ -159,8 +198,32 @@ func call(ctx context.Context, link *grpc.ClientConn, request proto.Message) ([]
 		return single(stream.Recv())
 	case *pb.WatchCreateRequest:
 		return replay(ctx, link, request)
+	case streamedRange:
+		return readStream(ctx, link, request.RangeRequest)
+	case *pb.MemberListRequest:
+		return single(pb.NewClusterClient(link).MemberList(ctx, request))
+	case *v3lockpb.LockRequest:
+		return single(v3lockpb.NewLockClient(link).Lock(ctx, request))
+	case *v3electionpb.LeaderRequest:
+		return single(v3electionpb.NewElectionClient(link).Leader(ctx, request))
 	}
 	return callAuth(ctx, link, request)
+}
+
+// readStream joins the messages of a RangeStream. Like Kubernetes, it stops at the message that fills the limit.
+func readStream(ctx context.Context, link *grpc.ClientConn, request *pb.RangeRequest) ([]proto.Message, error) {
+	stream, err := pb.NewKVClient(link).RangeStream(ctx, request)
+	joined := &pb.RangeResponse{}
+	for err == nil && (request.Limit <= 0 || int64(len(joined.Kvs)) < request.Limit) {
+		var message *pb.RangeStreamResponse
+		if message, err = stream.Recv(); err == nil {
+			proto.Merge(joined, message.RangeResponse)
+		}
+	}
+	if err == io.EOF {
+		err = nil
+	}
+	return single(joined, err)
 }
 
 // replay reads a watch until it is cancelled, or a progress request is answered. A store may cut the events into
@@ -204,6 +267,8 @@ func level(message protoreflect.Message) {
 	case *pb.LeaseTimeToLiveResponse:
 		answer.TTL = min(answer.TTL, 1)
 		slices.SortFunc(answer.Keys, bytes.Compare)
+	case *pb.MemberListResponse:
+		answer.Members = nil
 	case *pb.LeaseLeasesResponse:
 		slices.SortFunc(answer.Leases, func(a, b *pb.LeaseStatus) int { return cmp.Compare(a.ID, b.ID) })
 	}

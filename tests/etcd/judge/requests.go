@@ -3,8 +3,11 @@ package main
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/server/v3/etcdserver/api/v3election/v3electionpb"
+	"go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb"
 	"google.golang.org/protobuf/proto"
 )
 
@@ -15,6 +18,8 @@ var drawnKeys = []string{"\x00", "a", "a\x00", "a/1", "a/2", "ab", "b", "b/1", "
 type dice struct {
 	*rand.Rand
 	revision, compacted int64
+	// Whether the requests are sent as JSON, which cannot hold the oddities of protobuf.
+	isJSON bool
 	// Whether the request that is being drawn has a deletion so far.
 	deletes bool
 	// Whether the request that is being drawn deletes a range without an end.
@@ -22,6 +27,30 @@ type dice struct {
 	// The revisions of the transactions that deleted a range without an end. etcd lets such a transaction put a key of
 	// that range. A compaction at exactly its revision loses the new value, and etcd crashes when it reads that key.
 	uncompactable map[int64]bool
+}
+
+// streamedRange is a request for RangeStream.
+type streamedRange struct{ *pb.RangeRequest }
+
+// after returns a message that has the fields of decoy on the wire, and then those of real. Of two alternatives of a
+// oneof, the later one counts.
+func after[M proto.Message](decoy, real M) M {
+	encoded, err := proto.Marshal(real)
+	must(err)
+	decoy.ProtoReflect().SetUnknown(encoded)
+	return decoy
+}
+
+// isSerializable tells whether a request consists of reads that may be stale.
+func isSerializable(request proto.Message) bool {
+	txn, isTxn := request.(*pb.TxnRequest)
+	if !isTxn {
+		read, isRead := request.(interface{ GetSerializable() bool })
+		return isRead && read.GetSerializable()
+	}
+	return !slices.ContainsFunc(slices.Concat(txn.Success, txn.Failure), func(it *pb.RequestOp) bool {
+		return !it.GetRequestRange().GetSerializable()
+	})
 }
 
 func (d *dice) oneIn(n int) bool { return d.IntN(n) == 0 }
@@ -133,6 +162,9 @@ func (d *dice) compare() *pb.Compare {
 	case pb.Compare_LEASE:
 		c.TargetUnion = &pb.Compare_Lease{Lease: rarely(d, 2, d.lease())}
 	}
+	if !d.isJSON && d.oneIn(20) {
+		return after(&pb.Compare{TargetUnion: &pb.Compare_Version{Version: 1}}, c)
+	}
 	return c
 }
 
@@ -150,6 +182,9 @@ func (d *dice) operations(depth int) (all []*pb.RequestOp) {
 			read := d.read()
 			read.Revision = max(read.Revision, 0)
 			one.Request = &pb.RequestOp_RequestRange{RequestRange: read}
+		}
+		if !d.isJSON && one.GetRequestPut() == nil && d.oneIn(20) {
+			one = after(&pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: d.key()}}}, one)
 		}
 		all = append(all, one)
 	}
@@ -171,6 +206,56 @@ func (d *dice) txn(depth int) *pb.TxnRequest {
 	return txn
 }
 
+// readingTxn has at least one operation, and only ranges. Most of them are serializable.
+func (d *dice) readingTxn() *pb.TxnRequest {
+	reads := func(count int) (all []*pb.RequestOp) {
+		for range count {
+			read := d.read()
+			read.Revision, read.Serializable = max(read.Revision, 0), !d.oneIn(10)
+			all = append(all, &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: read}})
+		}
+		return all
+	}
+	return &pb.TxnRequest{Compare: []*pb.Compare{d.compare()}, Success: reads(1 + d.IntN(2)), Failure: reads(d.IntN(2))}
+}
+
+// streamed has no order and no filter, because etcd streams neither.
+func (d *dice) streamed() streamedRange {
+	read := d.read()
+	return streamedRange{&pb.RangeRequest{
+		Key: read.Key, RangeEnd: read.RangeEnd, Limit: read.Limit, Revision: read.Revision, KeysOnly: read.KeysOnly,
+		CountOnly: read.CountOnly, Serializable: d.oneIn(3),
+	}}
+}
+
+// requestInOutage is for stores without a quorum. Most requests are of the kinds that can still be answered.
+func (d *dice) requestInOutage() proto.Message {
+	switch roll := d.IntN(10); {
+	case roll < 3:
+		read := d.read()
+		read.Serializable = !d.oneIn(8)
+		return read
+	case roll < 6:
+		return d.readingTxn()
+	case roll < 7:
+		return d.streamed()
+	case roll < 8:
+		return &pb.MemberListRequest{Linearizable: d.oneIn(2)}
+	}
+	// The manual lists the requests that only etcd answers without a quorum.
+	for {
+		switch request := d.request().(type) {
+		case *pb.WatchCreateRequest, *pb.LeaseLeasesRequest:
+		case *pb.TxnRequest:
+			if len(request.Success)+len(request.Failure) > 0 {
+				return request
+			}
+		default:
+			return request
+		}
+	}
+}
+
 // watch starts in the past: nothing says when a watch of the future has sent all that it will.
 func (d *dice) watch() *pb.WatchCreateRequest {
 	watch := &pb.WatchCreateRequest{
@@ -189,6 +274,14 @@ func (d *dice) watch() *pb.WatchCreateRequest {
 func (d *dice) request() proto.Message {
 	d.deletes, d.deletesOpenRange = false, false
 	switch roll := d.IntN(100); {
+	case roll < 1:
+		// Nobody has this lease, and nobody leads this election.
+		return pick[proto.Message](d, &pb.MemberListRequest{Linearizable: d.oneIn(2)},
+			&v3lockpb.LockRequest{Name: []byte("lock"), Lease: 99}, &v3electionpb.LeaderRequest{Name: []byte("vote")})
+	case roll < 4:
+		return d.streamed()
+	case roll < 7:
+		return d.readingTxn()
 	case roll < 25:
 		read := d.read()
 		read.Serializable = d.oneIn(8)

@@ -4,6 +4,7 @@ use crate::harness::{Answer, Gateway, Program, cluster, command, until};
 use crate::turns::take_turn_alone;
 use rustix::process::Signal;
 use serde_json::{Value, json};
+use std::io::Write;
 
 #[test]
 fn a_command_is_applied_and_its_token_lets_another_gateway_see_it() {
@@ -371,4 +372,29 @@ fn fields_that_are_left_out_have_the_defaults_of_the_manual() {
         gateway.output("kv/commands/Grant", &json!({"ttl_seconds": 9}))["Ok"]["ttl_seconds"],
         9
     );
+}
+
+#[test]
+fn the_rules_of_http_hold_and_a_name_twice_is_refused() {
+    let cluster = cluster(1, &["jobs"]);
+    let gateway = Gateway::start(&cluster, &[]);
+    for page in ["health", "metrics", "openapi.json"] {
+        assert_eq!(
+            Answer::of(gateway.send(&format!("HEAD /{page}"), "", "")).status,
+            200
+        );
+    }
+    let mut without_host = gateway.connect();
+    without_host
+        .write_all(b"GET /health HTTP/1.1\r\nConnection: close\r\n\r\n")
+        .unwrap();
+    Answer::of(without_host).is_refusal(400, "Host");
+    gateway
+        .post("jobs/commands/Submit", r#"{"a": {"b": 1, "b": 2}}"#)
+        .is_refusal(400, "\"b\" twice");
+    drop(cluster);
+    until("the gateway has no node", || {
+        let answer = Answer::of(gateway.send("GET /health", "", ""));
+        answer.status == 503 && answer.head.contains("retry-after: 1")
+    });
 }

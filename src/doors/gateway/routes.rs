@@ -20,7 +20,7 @@ use http_body_util::{BodyExt, Full};
 use hyper::body::{Body, Incoming};
 use hyper::header::{self, HeaderValue};
 use hyper::upgrade::OnUpgrade;
-use hyper::{Method, StatusCode};
+use hyper::{Method, StatusCode, Version};
 use margay_client::clock::now_ns;
 use margay_client::encoded::{AnyMachine, Until};
 use margay_client::{Client, ClientState, Delivered, Fate, QueryLevel, Reply, Session};
@@ -118,6 +118,9 @@ impl Routes {
     ) -> Response {
         let host = request.headers().get(header::HOST);
         let host = host.map(HeaderValue::as_bytes);
+        if host.is_none() && request.version() == Version::HTTP_11 {
+            return refusal(Cause::BadInput.because("HTTP/1.1 needs the header Host"));
+        }
         if self.hosts.get().is_some_and(|it| it.refuses(host)) {
             return refusal(Cause::Forbidden.because(crate::FOREIGN_HOST));
         }
@@ -171,8 +174,8 @@ impl Routes {
             ["", "metrics"] => ("GET", Route::Metrics),
             _ => return Err(Cause::NotFound.because(NO_SUCH_PATH)),
         };
-        let is_head_probe = request.method() == Method::HEAD && matches!(route, Route::Health);
-        if request.method() != method && !is_head_probe {
+        let is_page = matches!(route, Route::OpenApi | Route::Health | Route::Metrics);
+        if request.method() != method && !(is_page && request.method() == Method::HEAD) {
             let mut response = refusal(Cause::BadMethod.because(format!("use {method}")));
             let headers = response.headers_mut();
             headers.insert(header::ALLOW, HeaderValue::from_static(method));
@@ -473,14 +476,16 @@ fn response_of(outcome: Outcome) -> Response {
         outcome::status_code(&outcome),
         outcome::text("", &outcome) + "\n",
     );
-    with_content_type(
-        status,
-        JSON,
-        Bytes::from_owner(ReservedText {
-            text,
-            _reservation: outcome.ok().map(|it| it.reservation),
-        }),
-    )
+    let body = Bytes::from_owner(ReservedText {
+        text,
+        _reservation: outcome.ok().map(|it| it.reservation),
+    });
+    let mut response = with_content_type(status, JSON, body);
+    if status == StatusCode::SERVICE_UNAVAILABLE {
+        let seconds = HeaderValue::from_static("1");
+        response.headers_mut().insert(header::RETRY_AFTER, seconds);
+    }
+    response
 }
 
 /// Returns the error response for `failure`.

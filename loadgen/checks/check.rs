@@ -89,11 +89,16 @@ fn describe(count: u64, hash: u64) -> String {
 }
 
 impl Checker {
-    /// Creates a checker for `groups`. `outstanding` is the maximum number of commands in flight.
-    pub(crate) fn new(groups: &[GroupId], outstanding: usize) -> Self {
-        let totals = groups
-            .iter()
-            .map(|group| (*group, Totals::new(outstanding)));
+    /// Creates a checker for the clients of one thread. `groups` has the group of each client, and `in_flight` is the
+    /// maximum number of commands that one client has in flight.
+    pub(crate) fn new(groups: &[GroupId], in_flight: usize) -> Self {
+        let mut outstanding = BTreeMap::<GroupId, usize>::new();
+        for group in groups {
+            *outstanding.entry(*group).or_default() += in_flight;
+        }
+        let totals = outstanding
+            .into_iter()
+            .map(|(group, count)| (group, Totals::new(count)));
         Self {
             totals: totals.collect(),
             repeats: BTreeMap::new(),

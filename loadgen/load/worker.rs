@@ -178,8 +178,7 @@ impl<'a> Worker<'a> {
             .map_err(|error| Failure::of_io("wait for connections by epoll", &error))?;
         let workload = Workload::new(options.size, options.reads, seed)
             .with_incompressible(options.incompressible);
-        let groups: Vec<GroupId> = assignment.members.keys().copied().collect();
-        let checker = Checker::new(&groups, options.total_in_flight());
+        let checker = Checker::new(&assignment.groups, in_flight);
         let mut worker = Self {
             options,
             console,

@@ -346,11 +346,6 @@ impl Run {
         self.arrival.unwrap_or(Arrival::Constant)
     }
 
-    /// Returns the maximum number of operations in flight, summed over all clients.
-    pub(crate) fn total_in_flight(&self) -> usize {
-        usize::from(self.in_flight) * self.clients() as usize
-    }
-
     /// Returns the options for this generator, with its part's share of the clients, the connections, the rate, the
     /// keys and the backlog of a queue.
     pub(crate) fn part_share(&self) -> Self {

@@ -47,7 +47,10 @@ fn the_benchmark_command_line_parses() {
                 --check --out somewhere -o json";
     let run = parse(line).expect("it is an interface");
     assert_eq!(
-        (run.total_in_flight(), run.fixed_groups()),
+        (
+            usize::from(run.in_flight) * run.clients() as usize,
+            run.fixed_groups()
+        ),
         (1_024, Some(1))
     );
     assert_eq!(run.duration, Duration::from_secs(5));

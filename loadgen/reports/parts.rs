@@ -27,6 +27,9 @@ pub(crate) struct PartRecord {
     pub(crate) run: RunIdentity,
     pub(crate) host_name: String,
     pub(crate) clock: ClockReadings,
+    /// The conditions of `--fail-if`. They apply to the whole load, so only `loadgen merge` checks them.
+    #[serde(default)]
+    pub(crate) fail_if: Vec<String>,
     /// Whether the generator has found a violation of a rule.
     pub(crate) check_failed: bool,
     /// The totals by the number of the group. Empty unless a checked run on `bench` has reached its end.

@@ -48,6 +48,12 @@ pub(crate) fn run(options: &Run) -> Result<(), Failure> {
     let (report, outcome) = testbed.measure(options, out.as_ref(), console, &stop)?;
     print_outcome(console, &report, out.as_ref())?;
     outcome?;
+    if options.part.is_some() && !options.fail_if.is_empty() {
+        console.print_status(
+            "note     --fail-if applies to the whole load: `loadgen merge` checks it",
+        );
+        return require_valid(&report);
+    }
     Failure::first_of(
         require_valid(&report),
         require_within_limits(&options.fail_if, &report),

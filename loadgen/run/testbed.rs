@@ -156,6 +156,7 @@ impl Testbed {
                     ..workload_shape(sized)
                 },
             },
+            fail_if: sized.fail_if.iter().map(|it| it.text.clone()).collect(),
             host_name: rustix::system::uname()
                 .nodename()
                 .to_string_lossy()

@@ -72,6 +72,8 @@ def compare_with_raw_logs(merged: dict[str, Any], parts: list[Path], kind: str) 
 def start_parts(loadgen: Path, hosts: list[Words], endpoints: str, folder: Path) -> list[Process]:
     """Each part has one client, and each client has a group of its own."""
     load = f"--groups 2 --clients 2 --rate 2000 --reads 0.5 --duration 5s --check --start-at {int(time.time()) + 8}"
+    # Each part alone would miss this limit, and the whole load meets it.
+    load += " --fail-if done/s<1500"
     return [Process([*host, loadgen, "run", "-e", endpoints, *load.split(), "--part", f"{number}/2", "--out",
                      folder / str(number)]) for number, host in enumerate(hosts, 1)]
 
@@ -96,6 +98,12 @@ def prove(margay: Path, folder: Path, children: Children) -> None:
     demand(not merged["merged"]["warnings"], f"one clock must not cause a warning: {merged['merged']}")
     for kind in "write", "read":
         compare_with_raw_logs(merged, parts, kind)
+
+    # A limit that a part has recorded fails the merge.
+    saved = (parts[0] / "run.json").read_text()
+    (parts[0] / "run.json").write_text(saved.replace("done/s<1500", "done/s<2500"))
+    Process([loadgen, "merge", *parts]).answer(60).must(CHECK_FAILED)
+    (parts[0] / "run.json").write_text(saved)
 
     # The second part has counted one more command than its group has applied.
     report = read_report(parts[1])

@@ -14,6 +14,7 @@ use crate::console::Console;
 use crate::failure::{Exit, Failure};
 use crate::load::results::command_line;
 use crate::options::Merge;
+use crate::plan::condition::Condition;
 use crate::reports::directory::ReportDirectory;
 use crate::reports::parts::{GroupTotals, MergeRecord};
 use crate::reports::report::{CheckReport, GeneratorReport, Report, Verdict};
@@ -28,6 +29,7 @@ pub(crate) fn execute(options: &Merge) -> Result<(), Failure> {
     let console = Console::new(options.output);
     let set = PartSet::read(&options.directories)?;
     let parts = set.parts();
+    let fail_if = conditions(&options.fail_if, parts)?;
     let latencies = MergedLatencies::read(parts)?;
     let out = ReportDirectory::for_one_run(options.out.as_deref(), options.output)?;
     let check = finish_check(parts);
@@ -72,7 +74,22 @@ pub(crate) fn execute(options: &Merge) -> Result<(), Failure> {
     check?;
     let invalid = Failure::new(Exit::Invalid, "the run is invalid").with("verdict", &verdict.text);
     let validity = verdict.valid.then_some(()).ok_or(invalid);
-    Failure::first_of(validity, require_within_limits(&options.fail_if, &report))
+    Failure::first_of(validity, require_within_limits(&fail_if, &report))
+}
+
+/// Returns the conditions of `merge --fail-if`, together with those that any part was given.
+fn conditions(own: &[Condition], parts: &[SavedPart]) -> Result<Vec<Condition>, Failure> {
+    let mut all = own.to_vec();
+    for text in parts.iter().flat_map(|it| &it.record.fail_if) {
+        let unreadable = |why: String| {
+            Failure::new(Exit::Usage, "a part has an unreadable --fail-if").with("problem", why)
+        };
+        let condition = text.parse().map_err(unreadable)?;
+        if !all.contains(&condition) {
+            all.push(condition);
+        }
+    }
+    Ok(all)
 }
 
 /// Returns the report of the whole load, apart from its latencies, its check and its verdict. Counts are summed. For

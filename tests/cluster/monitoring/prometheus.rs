@@ -81,7 +81,12 @@ fn demand_dashboard(prometheus: &Http) {
         let query = target["expr"].as_str().expect("text");
         let query = query.replace("\"$job\"", &json!(JOB).to_string());
         let query = query.replace("$instance", ".*");
-        demand_data(prometheus, &query.replace("$__rate_interval", "1m"));
+        let query = query.replace("$__rate_interval", "1m");
+        demand_data(prometheus, &query);
+        if query.contains("_timestamp_seconds") {
+            // It is a distance from now, not the decades since 1970.
+            demand_data(prometheus, &format!("abs({query}) < 1e9"));
+        }
     }
 }
 
@@ -134,6 +139,8 @@ fn prometheus_scrapes_a_cluster_fills_the_dashboard_and_fires_when_a_node_is_kil
     );
     demand_data(&prometheus, "sum(margay_leaders) == 6");
     demand_data(&prometheus, "sum(margay_elections_won_total) >= 6");
+    let backup = cluster.directory().join("backup");
+    cluster.succeeds(&["backup", "create", "--to", crate::harness::text(&backup)]);
     demand_dashboard(&prometheus);
     demand_rules(&prometheus);
 

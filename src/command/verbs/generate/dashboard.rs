@@ -153,7 +153,7 @@ fn panels() -> Vec<Value> {
                 panels.push(json!({
                     "id": panels.len() + 1,
                     "type": "timeseries",
-                    "title": metric.title,
+                    "title": title(metric),
                     "description": metric.help,
                     "datasource": source(),
                     "gridPos": { "x": column * width, "y": top, "w": width, "h": HEIGHT },
@@ -184,6 +184,24 @@ fn panels() -> Vec<Value> {
     panels
 }
 
+/// Returns whether the metric's value is a time since the Unix epoch.
+fn is_moment(metric: &Metric) -> bool {
+    metric.name.ends_with("_timestamp_seconds")
+}
+
+/// Returns whether a metric that is a moment normally lies in the future.
+fn is_deadline(metric: &Metric) -> bool {
+    metric.name.contains("_expiry_")
+}
+
+fn title(metric: &Metric) -> String {
+    match (is_moment(metric), is_deadline(metric)) {
+        (true, true) => format!("{}: time left", metric.title),
+        (true, false) => format!("{}: age", metric.title),
+        (false, _) => metric.title.to_owned(),
+    }
+}
+
 /// Returns the queries of a metric's panel, which Grafana calls *targets*.
 fn targets(metric: &Metric) -> Vec<Value> {
     let name = metric.name;
@@ -196,6 +214,11 @@ fn targets(metric: &Metric) -> Vec<Value> {
     let rate = |suffix: &str| format!("rate({name}{suffix}{SELECTOR}[$__rate_interval])");
     let quantile = |level: f64| format!("histogram_quantile({level}, {})", rate("_bucket"));
     let query = match metric.source {
+        // A moment would be drawn as the decades since 1970, so draw its distance from now. Zero means "never".
+        Source::Gauge(_) if is_moment(metric) => match is_deadline(metric) {
+            true => format!("({name}{SELECTOR} > 0) - time()"),
+            false => format!("time() - ({name}{SELECTOR} > 0)"),
+        },
         Source::Gauge(_) => format!("{name}{SELECTOR}"),
         Source::Counter(_) => rate(""),
         Source::Histogram(_) => {

@@ -159,7 +159,7 @@ fn disable_unsuitable_polling(config: &mut Config, shards: &[ShardPlacement]) {
 /// Starts the thread that measures the node's use of memory, away from the shards' cores.
 fn watch_memory(config: &Config, shards: &[ShardPlacement]) -> Result<(), RuntimeError> {
     let shards = shards.to_vec();
-    memory::watch(config.memory_limit_bytes, move || {
+    memory::watch(config.memory_limit_bytes, shards.len(), move || {
         avoid_shard_cores(&shards)
     })
     .map_err(|source| RuntimeError::Kernel {

@@ -15,9 +15,11 @@ from filling import expiring, filling, small_keys
 from growing import growing
 from harness import Wrong
 from holes import checkpoints, holes, shared_pages
+from loading import restores, starts
 from rig import Rig
 
-ALL = (holes, shared_pages, checkpoints, expiring, filling, small_keys, growing, crowding, disks, distant)
+ALL = (holes, shared_pages, checkpoints, expiring, filling, small_keys, growing, crowding, disks, distant, starts,
+       restores)
 SCENES = {it.__name__: it for it in ALL}
 
 

@@ -55,18 +55,18 @@ class Rig:
         answer: Json = json.loads(self.must(*words, "-o", "json"))
         return answer
 
-    def _capped(self, name: str, cap_bytes: int) -> list[str]:
+    def _capped(self, name: str, cap_bytes: int, files: int) -> list[str]:
         if self.cap == "ulimit":
-            return ["prlimit", f"--data={cap_bytes}", "--nofile=1024"]
+            return ["prlimit", f"--data={cap_bytes}", f"--nofile={files}"]
         is_first_version = Path("/sys/fs/cgroup/memory").is_dir()
         group = Path("/sys/fs/cgroup", "memory" * is_first_version, f"margay-pressure-{os.getpid()}-{name}")
         group.mkdir(exist_ok=True)
         self._groups.add(group)
         (group / ("memory.limit_in_bytes" if is_first_version else "memory.max")).write_text(str(cap_bytes))
-        return ["sh", "-c", 'echo $$ > "$0/cgroup.procs" && exec prlimit --nofile=1024 "$@"', str(group)]
+        return ["sh", "-c", f'echo $$ > "$0/cgroup.procs" && exec prlimit --nofile={files} "$@"', str(group)]
 
-    def start(self, name: str, words: Words, cap_bytes: int = 0) -> None:
-        cap = self._capped(name, cap_bytes) if cap_bytes else []
+    def start(self, name: str, words: Words, cap_bytes: int = 0, files: int = 1024) -> None:
+        cap = self._capped(name, cap_bytes, files) if cap_bytes else []
         self.processes[name] = Process([*cap, *tied(self.margay, words)], self.folder / f"{name}.log")
         within(60, f"{name} listens", lambda: is_open(self.ports[name]))
 
@@ -77,11 +77,11 @@ class Rig:
         self._disks.append(data)
         format_node(self.verb, data)
 
-    def start_node(self, name: str, cap_bytes: int) -> None:
+    def start_node(self, name: str, cap_bytes: int, shards: int = 1) -> None:
         data = self.folder / name
         if not data.exists():
             format_node(self.verb, data)
-        self.start(name, node_words(data, self.address(name), profile="laptop"), cap_bytes)
+        self.start(name, node_words(data, self.address(name), profile="laptop", shards=shards), cap_bytes, 1024 * shards)
 
     def form(self, cap_bytes: int) -> None:
         for name in self.nodes:

@@ -54,6 +54,10 @@ pub const MEMORY_EXHAUSTED_PERCENT: u64 = 94;
 /// commands need more memory than could be predicted.
 /// Test: `a_leader_that_is_about_to_be_killed_drops_its_state`.
 pub const MEMORY_CRITICAL_PERCENT: u64 = 97;
+/// The memory that a shard may need at any moment although its states do not grow: for the chunks of a checkpoint that
+/// it encodes or decodes, and for the batches that wait for the disk.
+/// Test: `a_load_leaves_memory_for_the_buffers_of_all_shards`.
+pub const SHARD_BUFFER_BYTES: u64 = 8 << 20;
 /// When memory is exhausted, a node first shrinks the cache of each log to `1 / SHRUNK_CACHE_DIVISOR` of its normal
 /// size.
 /// Test: `an_exhausted_node_gives_up_the_cache_of_its_log_and_does_not_grow_into_it`.
@@ -106,6 +110,8 @@ pub struct MemoryUse {
     /// An estimate of the bytes lost to fragmentation: unused gaps in pages that the allocator cannot return to the
     /// kernel.
     pub hole_bytes: u64,
+    /// The memory that is kept free for buffers while states are loaded.
+    buffer_bytes: u64,
 }
 
 /// The highest watermark that the memory use has reached.
@@ -127,6 +133,7 @@ impl MemoryUse {
             used_bytes,
             limit_bytes,
             hole_bytes: 0,
+            buffer_bytes: 0,
         }
     }
 
@@ -134,6 +141,27 @@ impl MemoryUse {
     #[must_use]
     pub const fn with_holes(self, hole_bytes: u64) -> Self {
         Self { hole_bytes, ..self }
+    }
+
+    /// Returns this measurement for a process with `shard_count` shards.
+    #[must_use]
+    pub const fn with_shards(self, shard_count: u64) -> Self {
+        let buffer_bytes = shard_count * SHARD_BUFFER_BYTES;
+        Self {
+            buffer_bytes,
+            ..self
+        }
+    }
+
+    /// Returns how many more bytes the states that are being loaded may take.
+    ///
+    /// The shards go on working when the loads have stopped, so their buffers must still fit below
+    /// `MEMORY_EXHAUSTED_PERCENT`. But a load may always go up to `MEMORY_FULL_PERCENT`. Commands can grow a state that
+    /// far, and a state that cannot be loaded after a restart cannot be shrunk either.
+    #[must_use]
+    pub fn loadable_bytes(self) -> u64 {
+        let free_bytes = self.bytes_below(MEMORY_EXHAUSTED_PERCENT);
+        (free_bytes.saturating_sub(self.buffer_bytes)).max(self.bytes_below(MEMORY_FULL_PERCENT))
     }
 
     /// Returns how many more bytes can be used before the use reaches `percent` percent of the limit.
@@ -160,3 +188,17 @@ impl MemoryUse {
 /// apply.
 /// Test: `a_command_that_cannot_fit_into_memory_is_refused`.
 pub const GROWTH_UNCHECKED_BYTES_MAX: usize = 8 << 20;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_load_leaves_memory_for_the_buffers_of_all_shards() {
+        let loadable_mib = |shard_count| {
+            let usage = MemoryUse::new(500 << 20, 1_000 << 20);
+            usage.with_shards(shard_count).loadable_bytes() >> 20
+        };
+        assert_eq!([1, 4, 64].map(loadable_mib), [432, 408, 400]);
+    }
+}

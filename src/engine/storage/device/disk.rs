@@ -14,7 +14,7 @@
 //!
 //! Disks may use direct I/O, so all offsets, lengths and buffers of reads and writes are aligned to `WRITE_UNIT_BYTES`.
 
-use crate::limits::{MEMORY_EXHAUSTED_PERCENT, MemoryUse};
+use crate::limits::MemoryUse;
 use crate::storage::background::{BackgroundIo, IoClass};
 use crate::storage::device::block::{Block, Slice};
 use crate::storage::device::disk_budget::DiskBudget;
@@ -130,6 +130,11 @@ pub trait Disk: Clone + 'static {
         None
     }
 
+    /// Like [`Self::memory`], but for the jobs of [`Self::spawn_blocking`]. It measures anew, which takes a system call.
+    fn measure_memory() -> Option<MemoryUse> {
+        None
+    }
+
     /// Tells the memory allocator that other threads may reuse the free space in this thread's heap pages.
     fn share_free_pages(&self) {}
 
@@ -203,5 +208,5 @@ pub trait Disk: Clone + 'static {
 /// `u64::MAX`.
 pub(crate) fn memory_left_for_group(disk: &impl Disk, group: GroupId) -> u64 {
     let usage = disk.memory().filter(|_| group != GroupId::SYSTEM);
-    usage.map_or(u64::MAX, |it| it.bytes_below(MEMORY_EXHAUSTED_PERCENT))
+    usage.map_or(u64::MAX, MemoryUse::loadable_bytes)
 }

@@ -250,6 +250,10 @@ impl Disk for RingDisk {
         memory::usage()
     }
 
+    fn measure_memory() -> Option<MemoryUse> {
+        memory::measure()
+    }
+
     /// Lets other threads reuse the free space in this thread's heap pages.
     fn share_free_pages(&self) {
         allocator::abandon_thread_pages();

@@ -135,7 +135,7 @@ impl Core for ShardCore {
         Identity {
             cluster,
             node,
-            incarnation: self.facts.incarnation,
+            incarnation: self.shard.incarnation(),
             boot_id: self.facts.boot_id,
             shard: self.facts.shard,
             shard_count: self.facts.shard_count,

@@ -10,7 +10,7 @@
 //!   that holes that appear later are not included.
 //!
 //! Future allocations may not fit into the holes. So holes count as free memory only up to a small share of the limit
-//! (see `HOLES_DIVISOR`), and count as used beyond that.
+//! (see `least_used_bytes`), and count as used beyond that.
 
 pub(super) mod usable;
 
@@ -48,6 +48,11 @@ static LIMIT_BYTES: AtomicU64 = AtomicU64::new(0);
 /// The estimated usage minus the allocator's count, as of the last sample. `usage` adds it to the current count.
 static CORRECTION_BYTES: AtomicI64 = AtomicI64::new(0);
 
+/// The result of `least_used_bytes` in the last sample. Freeing much memory lowers the allocator's count at once, but the
+/// resident size only later.
+static LEAST_USED_BYTES: AtomicU64 = AtomicU64::new(0);
+static SHARD_COUNT: AtomicU64 = AtomicU64::new(0);
+
 /// The total size of the holes, as estimated in the last sample.
 static HOLE_BYTES: AtomicU64 = AtomicU64::new(0);
 
@@ -69,8 +74,29 @@ pub(crate) fn change_reserve(before_bytes: u64, bytes: u64) -> u64 {
 pub fn usage() -> Option<MemoryUse> {
     let used_bytes =
         allocator::allocated_bytes().saturating_add_signed(CORRECTION_BYTES.load(Relaxed));
-    let usage = MemoryUse::new(used_bytes, LIMIT_BYTES.load(Relaxed));
-    Some(usage.with_holes(HOLE_BYTES.load(Relaxed))).filter(|it| it.limit_bytes > 0)
+    let used_bytes = used_bytes.max(LEAST_USED_BYTES.load(Relaxed));
+    let usage = MemoryUse::new(used_bytes, LIMIT_BYTES.load(Relaxed))
+        .with_holes(HOLE_BYTES.load(Relaxed))
+        .with_shards(SHARD_COUNT.load(Relaxed));
+    Some(usage).filter(|it| it.limit_bytes > 0)
+}
+
+/// Like [`usage`], but also reads the resident size now. The thread that takes the samples may lag behind threads that
+/// allocate at full speed, because they share its processors.
+pub(crate) fn measure() -> Option<MemoryUse> {
+    let mut usage = usage()?;
+    let least_bytes = least_used_bytes(resident_bytes().unwrap_or(0), usage.limit_bytes);
+    usage.used_bytes = usage.used_bytes.max(least_bytes);
+    Some(usage)
+}
+
+/// Returns the usage that is assumed however many of the `resident` bytes are holes.
+///
+/// At most half of the memory that is still free is discounted. Otherwise the resident size could reach the limit
+/// while the usage is still below the marks at which the node stops allocating.
+fn least_used_bytes(resident: u64, limit: u64) -> u64 {
+    let free_bytes = limit.saturating_sub(resident);
+    resident.saturating_sub((limit / HOLES_DIVISOR).min(free_bytes / 2))
 }
 
 /// Returns how much memory this process may use, or `None` if no limit is known. The result is the least of:
@@ -106,6 +132,7 @@ pub fn limit_bytes() -> Option<u64> {
 /// Fails if the thread cannot be created.
 pub fn watch(
     setting_bytes: Option<u64>,
+    shard_count: usize,
     prepare_thread: impl FnOnce() + Send + 'static,
 ) -> io::Result<()> {
     let refresh_limit = move || {
@@ -119,6 +146,7 @@ pub fn watch(
         )
     };
     let mut gauge = Gauge::default();
+    SHARD_COUNT.store(shard_count as u64, Relaxed);
     refresh_limit();
     gauge.sample();
     let measure = move || {
@@ -155,6 +183,7 @@ impl Gauge {
             hole_bytes(allocated, resident.saturating_sub(file_backed)),
             Relaxed,
         );
+        LEAST_USED_BYTES.store(least_used_bytes(resident, limit), Relaxed);
         CORRECTION_BYTES.store(used.cast_signed() - allocated.cast_signed(), Relaxed);
         let headroom = (limit - limit / 10).saturating_sub(used);
         Duration::from_millis(
@@ -162,15 +191,13 @@ impl Gauge {
         )
     }
 
-    /// Updates the peak, and returns the estimated usage. The estimate is at most `resident`, and falls short of it by
-    /// at most `limit / HOLES_DIVISOR`.
+    /// Updates the peak, and returns the estimated usage. The estimate lies between `least_used_bytes` and `resident`.
     fn used_bytes(&mut self, allocated: u64, resident: u64, limit: u64) -> u64 {
         if allocated >= self.peak_bytes {
             (self.peak_bytes, self.overhead_bytes) =
                 (allocated, resident.saturating_sub(allocated));
         }
-        (allocated + self.overhead_bytes)
-            .clamp(resident.saturating_sub(limit / HOLES_DIVISOR), resident)
+        (allocated + self.overhead_bytes).clamp(least_used_bytes(resident, limit), resident)
     }
 }
 
@@ -209,7 +236,8 @@ mod tests {
         assert_eq!(gauge.used_bytes(780, 905, 1_000), 885);
         assert_eq!(gauge.used_bytes(400, 905, 1_000), 865);
         assert_eq!(gauge.used_bytes(400, 480, 1_000), 480);
-        assert_eq!(gauge.used_bytes(500, 960, 1_000), 920);
+        assert_eq!(gauge.used_bytes(500, 960, 1_000), 940);
+        assert_eq!(gauge.used_bytes(500, 980, 1_000), 970);
     }
 
     #[test]

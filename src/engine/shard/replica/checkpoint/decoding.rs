@@ -4,15 +4,18 @@
 //! log, and passes them to another thread. That thread decodes them into a `DecodedState`. The shard then only has to
 //! create the state machine from the `DecodedState`, which is quick.
 
+use crate::limits::MemoryUse;
 use crate::shard::parts::Environment;
 use crate::shard::replica::{ColdResult, ShardContext};
 use crate::shard::stored::checkpoint_format::CheckpointHeader;
 use crate::storage::{ChunkReader, Disk, memory_left_for_group};
-use crossbeam::channel::{self, TryRecvError, TrySendError};
+use crossbeam::channel::{self, Receiver, TryRecvError, TrySendError};
 use margay_machine::{Host, HostError, Registry, Stream, ThawedHost};
 use margay_raft::Configuration;
 use margay_types::{GroupId, Index, Rules};
+use std::cell::Cell;
 use std::fmt;
+use std::rc::Rc;
 use std::time::Duration;
 
 /// The maximum number of chunks that wait for the decoding thread. Reading from disk pauses at this limit, for
@@ -93,7 +96,8 @@ pub(crate) async fn read_and_decode<D: Disk>(
     let (chunk_sender, chunk_receiver) = channel::bounded(CHUNKS_WAITING_MAX);
     let (done, result) = channel::bounded(1);
     let work = Box::new(move || {
-        let decoded = decode(&registry, chunk_receiver.into_iter());
+        let measure = D::measure_memory as fn() -> _;
+        let decoded = decode_within_memory(&registry, group, chunk_receiver, measure);
         // The receiver is gone if the reading task has failed, or the shard has stopped.
         let _ = done.send(decoded);
     });
@@ -143,6 +147,30 @@ async fn next_chunk<D: Disk>(
         true => DecodeFailure::Cancelled,
         false => DecodeFailure::Unreadable(error.to_string()),
     })
+}
+
+/// Decodes `chunks`, and fails with `NoMemory` as soon as no memory is left for the state.
+///
+/// The check of the reading task is not enough. Decoded data can take many times the size of its chunks, so the chunks
+/// that wait on all shards could still take the node past its limit.
+fn decode_within_memory(
+    registry: &Registry,
+    group: GroupId,
+    chunks: Receiver<Vec<u8>>,
+    measure: fn() -> Option<MemoryUse>,
+) -> Result<DecodedState, DecodeFailure> {
+    let is_cut = Rc::new(Cell::new(false));
+    let was_cut = Rc::clone(&is_cut);
+    let has_memory = move |_: &Vec<u8>| {
+        is_cut
+            .set(group != GroupId::SYSTEM && measure().is_some_and(|it| it.loadable_bytes() == 0));
+        !is_cut.get()
+    };
+    let decoded = decode(registry, chunks.into_iter().take_while(has_memory));
+    match was_cut.get() {
+        true => Err(DecodeFailure::NoMemory),
+        false => decoded,
+    }
 }
 
 fn decode(

@@ -252,3 +252,35 @@ fn a_failed_write_ends_the_life_and_loses_nothing_acknowledged() {
         }
     }
 }
+
+#[test]
+fn a_read_that_lacks_memory_is_repeated_and_never_counts_as_damage() {
+    let (disk, model) = covered(2, FaultPlan::none()).unwrap();
+    let whole = disk.fork();
+    let first = whole.operation_count();
+    assert!(try_recover(&whole, 9).is_ok());
+    let mut recovered_count = 0;
+    for at in first..whole.operation_count() {
+        // The shortage ends after three operations, or never.
+        for length in [3, 5_000] {
+            let short = disk.fork();
+            let plan = (at..at + length)
+                .fold(FaultPlan::none(), |plan, at| plan.with(at, Fault::NoMemory));
+            short.set_plan(plan);
+            if let Ok(recovered) = try_recover(&short, 9) {
+                short.set_plan(FaultPlan::none());
+                let found = found(&short, &recovered).unwrap();
+                assert_eq!(
+                    model.check_damaged(&found, &recovered.report),
+                    Ok(0),
+                    "{length} from {at}"
+                );
+                recovered_count += usize::from(length == 3);
+            }
+            let next = short.kill();
+            next.set_plan(FaultPlan::none());
+            assert_eq!(check(&next, &model), Ok(0), "after {length} from {at}");
+        }
+    }
+    assert!(recovered_count > 0, "no read was repeated");
+}

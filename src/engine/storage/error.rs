@@ -4,6 +4,7 @@
 //! and is numbered by its *sequence*. Batches are stored in numbered files, the *segments*. A *manifest* is a metadata
 //! file that is stored in two copies.
 
+use crate::storage::device::retried_read::is_shortage;
 use crate::storage::format::manifest_header::ManifestError;
 use crate::storage::format::record::RecordError;
 use crate::storage::format::segment::SegmentError;
@@ -84,7 +85,7 @@ pub enum StorageError {
         /// Why the record cannot be used.
         cause: RecordError,
     },
-    /// The device cannot read a part of a segment. The segment counts as damaged, unless `is_cancelled` is true.
+    /// The device cannot read a part of a segment. It counts as damaged, unless the read was cancelled or lacked memory.
     #[error("cannot read segment {segment} at offset {offset_bytes}: {cause}")]
     Unreadable {
         /// Number of the segment.
@@ -137,7 +138,9 @@ impl StorageError {
             Self::Segment { segment, .. }
             | Self::Record { segment, .. }
             | Self::Misplaced { segment, .. } => Some(*segment),
-            Self::Unreadable { segment, .. } => (!self.is_cancelled()).then_some(*segment),
+            Self::Unreadable { segment, cause, .. } => {
+                (!self.is_cancelled() && !is_shortage(cause)).then_some(*segment)
+            }
             Self::Write { .. }
             | Self::Io { .. }
             | Self::OutOfSpace

@@ -28,6 +28,7 @@
 
 use crate::storage::device::block::Block;
 use crate::storage::device::disk::{Disk, OpenMode};
+use crate::storage::device::retried_read::{is_shortage, read_with_retries};
 use crate::storage::error::StorageError;
 pub use crate::storage::format::manifest_header::{MANIFEST_HEADER_BYTES, ManifestError};
 use std::io;
@@ -242,7 +243,7 @@ async fn read_copy<D: Disk>(
 }
 
 /// Returns up to `bytes_max` bytes from the start of a file, or `None` if the file does not exist or the read fails.
-/// Fails if the file exists but cannot be opened.
+/// Fails if the file exists but cannot be opened, or if the read lacks memory.
 pub(super) async fn read_file<D: Disk>(
     disk: &D,
     path: &Path,
@@ -254,9 +255,12 @@ pub(super) async fn read_file<D: Disk>(
         Err(error) => return Err(StorageError::io("open", path, error)),
     };
     let buffer = Block::for_reading(bytes_max);
-    let (result, buffer) = disk.read(&file, 0, buffer).await;
-    let read = result.ok().and_then(|bytes| buffer.bytes().get(..bytes));
-    Ok(read.map(<[u8]>::to_vec))
+    let (result, buffer) = read_with_retries(disk, &file, 0, buffer).await;
+    match result {
+        Ok(bytes) => Ok(buffer.bytes().get(..bytes).map(<[u8]>::to_vec)),
+        Err(error) if is_shortage(&error) => Err(StorageError::io("read", path, error)),
+        Err(_) => Ok(None),
+    }
 }
 
 /// Returns the paths of the two copies in `directory`.

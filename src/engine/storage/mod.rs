@@ -82,3 +82,4 @@ pub use options::{LogOptions, Sequence};
 pub use segments::filling::format_log;
 
 pub(crate) use device::disk::memory_left_for_group;
+pub use device::retried_read::{is_process_error, is_shortage};

@@ -19,6 +19,8 @@ pub enum Fault {
     Error,
     /// The operation is refused because the disk is full.
     Full,
+    /// The operation is refused because the kernel lacks memory.
+    NoMemory,
     /// The write stops after this many bytes, and reports the shorter length.
     Short(usize),
     /// A write, or a sync of a file, reports success but has no effect.

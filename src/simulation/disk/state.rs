@@ -212,6 +212,7 @@ impl DiskState {
         }
         let (offset, bytes) = match fault {
             Some(Fault::Full) => return WriteOutcome::Failed(io::ErrorKind::StorageFull),
+            Some(Fault::NoMemory) => return WriteOutcome::Failed(io::ErrorKind::OutOfMemory),
             Some(Fault::Lost) => return WriteOutcome::Lost { reported },
             Some(Fault::Short(count)) => (offset, &bytes[..count.min(reported)]),
             Some(Fault::Misdirected(shift_bytes)) => (offset + to_usize(shift_bytes), bytes),

@@ -344,6 +344,7 @@ impl VirtualDisk {
         match fault {
             Some(Fault::Error) => Err(io::Error::other("input or output failed")),
             Some(Fault::Full) => Err(io::ErrorKind::StorageFull.into()),
+            Some(Fault::NoMemory) => Err(io::ErrorKind::OutOfMemory.into()),
             other => Ok(other),
         }
     }

@@ -6,9 +6,9 @@
 //!
 //! The storage code treats a file that it cannot open as lost. That is correct for a missing file, but wrong for a file
 //! that the user has no permission to read. So the disk remembers the first failure to open a file, other than "not
-//! found". Callers check `take_open_error` before they trust a result.
+//! found", or to read one for lack of memory. Callers check `take_access_error` before they trust a result.
 
-use margay_engine::storage::{Block, ColdTask, Disk, OpenMode, Slice, WriteToken};
+use margay_engine::storage::{Block, ColdTask, Disk, OpenMode, Slice, WriteToken, is_shortage};
 use rustix::fs::{CWD, Mode, OFlags, openat, statvfs};
 use rustix::io::Errno;
 use std::cell::RefCell;
@@ -25,7 +25,7 @@ use std::time::Duration;
 /// A disk that refuses writes. It remembers the first failure to open a file, other than "not found".
 #[derive(Clone, Debug, Default)]
 pub(super) struct ReadOnlyDisk {
-    open_error: Rc<RefCell<Option<(PathBuf, io::Error)>>>,
+    access_error: Rc<RefCell<Option<(PathBuf, io::Error)>>>,
 }
 
 /// A file that is open for reading.
@@ -45,8 +45,13 @@ pub(super) fn poll_once<F: Future>(future: F) -> F::Output {
 
 impl ReadOnlyDisk {
     /// Returns and clears the remembered failure to open a file, with the path of that file.
-    pub(super) fn take_open_error(&self) -> Option<(PathBuf, io::Error)> {
-        self.open_error.borrow_mut().take()
+    pub(super) fn take_access_error(&self) -> Option<(PathBuf, io::Error)> {
+        self.access_error.borrow_mut().take()
+    }
+
+    fn remember(&self, path: &Path, error: &io::Error) {
+        let mut first = self.access_error.borrow_mut();
+        first.get_or_insert((path.to_owned(), error.kind().into()));
     }
 
     fn open_file(&self, path: &Path) -> io::Result<ReadOnlyFile> {
@@ -64,9 +69,7 @@ impl ReadOnlyDisk {
             Err(error) => {
                 let error = io::Error::from(error);
                 if error.kind() != ErrorKind::NotFound {
-                    let error_copy = io::Error::from(error.kind());
-                    let mut open_error = self.open_error.borrow_mut();
-                    open_error.get_or_insert((path.to_owned(), error_copy));
+                    self.remember(path, &error);
                 }
                 Err(error)
             }
@@ -141,6 +144,9 @@ impl Disk for ReadOnlyDisk {
         mut buffer: Block,
     ) -> (io::Result<usize>, Block) {
         let result = file.read(offset_bytes, buffer.bytes_mut());
+        if let Some(error) = result.as_ref().err().filter(|it| is_shortage(it)) {
+            self.remember(&file.path, error);
+        }
         (result, buffer)
     }
 
@@ -253,16 +259,16 @@ mod tests {
     }
 
     #[test]
-    fn open_errors_other_than_not_found_are_remembered() {
+    fn access_errors_other_than_not_found_are_remembered() {
         let directory = directory();
         let disk = ReadOnlyDisk::default();
         let missing = directory.path().join("missing");
         assert!(poll_once(disk.open(&missing, OpenMode::Existing)).is_err());
-        assert!(disk.take_open_error().is_none());
+        assert!(disk.take_access_error().is_none());
         fs::write(directory.path().join("file"), "").unwrap();
         let below = directory.path().join("file/below");
         assert!(poll_once(disk.open(&below, OpenMode::Existing)).is_err());
-        let (path, error) = disk.take_open_error().unwrap();
+        let (path, error) = disk.take_access_error().unwrap();
         assert_eq!((path, error.kind()), (below, ErrorKind::NotADirectory));
     }
 }

@@ -72,7 +72,7 @@ pub(super) fn newer_format(path: &Path, found: u16, known: u16) -> Failure {
 /// # Errors
 /// Fails with the path of the first file that could not be opened, and the cause.
 pub(super) fn require_readable(disk: &ReadOnlyDisk) -> Result<(), Failure> {
-    let Some((path, error)) = disk.take_open_error() else {
+    let Some((path, error)) = disk.take_access_error() else {
         return Ok(());
     };
     if error.kind() != ErrorKind::PermissionDenied {

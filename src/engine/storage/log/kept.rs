@@ -253,7 +253,9 @@ impl<F: Clone> CoalescedRead<F> {
                 false => None,
             };
             let bytes = match (&combined, &separate) {
-                (_, Some(Err(error))) if error.is_cancelled() => return Err(error.clone()),
+                (_, Some(Err(error))) if error.damaged_segment().is_none() => {
+                    return Err(error.clone());
+                }
                 (_, Some(Ok((block, skipped)))) => block.bytes().get(*skipped..),
                 (Ok((block, skipped)), _) => {
                     let start = skipped + (address.offset() - self.span.offset) as usize;

@@ -3,6 +3,7 @@
 use crate::limits::WRITE_UNIT_BYTES;
 use crate::storage::device::block::Block;
 use crate::storage::device::disk::Disk;
+use crate::storage::device::retried_read::read_with_retries;
 use crate::storage::error::StorageError;
 use std::ops::Range;
 use std::rc::Rc;
@@ -44,9 +45,8 @@ impl<F: Clone> SegmentSpan<F> {
     ) -> Result<(Block, usize), StorageError> {
         let aligned = self.aligned();
         let (start, wanted) = (u64::from(aligned.start), aligned.len());
-        let (result, block) = disk
-            .read(&self.file, start, Block::for_reading(wanted))
-            .await;
+        let (result, block) =
+            read_with_retries(disk, &self.file, start, Block::for_reading(wanted)).await;
         let unreadable = |cause: std::io::Error| StorageError::Unreadable {
             segment: self.segment,
             offset_bytes: start,

@@ -67,7 +67,6 @@ pub(crate) async fn scan_segments<D: Disk>(
     let mut window = ReadWindow::new(disk, log_dir, manifest).with_read_ahead();
     for entry in &manifest.segments {
         window.open(entry.name.number).await;
-        window.open_error().map_or(Ok(()), Err)?;
         let has_full_size = window.has_full_size().await;
         let (header, looks_like_spare) = read_header(&mut window, entry.name).await?;
         let mut batches = Vec::new();
@@ -81,6 +80,7 @@ pub(crate) async fn scan_segments<D: Disk>(
             }
         };
         scan(&mut window, entry.name, on_batch).await;
+        window.process_error().map_or(Ok(()), Err)?;
         drop_directory_copies(&mut batches);
         if let Some(first) = batches.first_mut() {
             mark_if_header_differs(first, entry, header.as_ref());
@@ -236,7 +236,7 @@ pub(crate) async fn collect_facts<D: Disk>(
             }
         }
     }
-    window.open_error().map_or(Ok(collected), Err)
+    window.process_error().map_or(Ok(collected), Err)
 }
 
 async fn reread_with_witness<D: Disk>(

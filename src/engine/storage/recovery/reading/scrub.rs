@@ -35,14 +35,14 @@ pub async fn is_intact<D: Disk>(disk: &D, target: &ScrubTarget) -> Option<bool> 
         length: offset,
     };
     if !SegmentHeader::parse(window.bytes(&header).await).is_ok_and(|it| it.name == target.name) {
-        return window.open_error().is_none().then_some(false);
+        return window.process_error().is_none().then_some(false);
     }
     let mut last_pause_offset = offset;
     for sequence in target.first_sequence..=target.last_sequence {
         let found = read_batch(&mut window, target.name, offset as usize).await;
         let found = found.filter(|(batch, _)| batch.is_intact && batch.header.sequence == sequence);
         let Some((batch, _)) = found else {
-            return window.open_error().is_none().then_some(false);
+            return window.process_error().is_none().then_some(false);
         };
         offset = batch.end();
         if offset - last_pause_offset >= BYTES_BETWEEN_PAUSES {

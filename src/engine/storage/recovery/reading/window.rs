@@ -13,12 +13,14 @@ use crate::limits::{SCAN_READ_BYTES, SCAN_READS_MAX};
 use crate::storage::device::block::Block;
 use crate::storage::device::disk::{Disk, OpenMode};
 use crate::storage::device::read_queue::{ReadQueue, contiguous};
+use crate::storage::device::retried_read::is_process_error;
 use crate::storage::error::StorageError;
 use crate::storage::format::log_manifest::LogManifest;
 use crate::storage::format::names::SegmentName;
 use crate::storage::format::segment::segment_path;
-use crate::storage::recovery::reading::read::{TolerantRead, is_process_error, read_tolerantly};
+use crate::storage::recovery::reading::read::{TolerantRead, read_tolerantly};
 use std::collections::VecDeque;
+use std::io;
 use std::path::Path;
 
 /// A range of bytes in a segment (a file of the log), usually those of one batch.
@@ -52,7 +54,7 @@ pub struct ReadWindow<'a, D: Disk> {
     free_buffers: Vec<Block>,
     /// A copy of the last requested range, if it lies in several pieces.
     joined: Vec<u8>,
-    open_error: Option<StorageError>,
+    process_error: Option<StorageError>,
 }
 
 impl<'a, D: Disk> ReadWindow<'a, D> {
@@ -71,7 +73,7 @@ impl<'a, D: Disk> ReadWindow<'a, D> {
             reads_max: 1,
             free_buffers: Vec::new(),
             joined: Vec::new(),
-            open_error: None,
+            process_error: None,
         }
     }
 
@@ -82,10 +84,10 @@ impl<'a, D: Disk> ReadWindow<'a, D> {
         self
     }
 
-    /// Returns the error if a segment could not be opened because this process lacks permission or resources. Such a
-    /// segment reads as zeros. The caller must not treat it as lost, because the file may be intact.
-    pub(crate) fn open_error(&self) -> Option<StorageError> {
-        self.open_error.clone()
+    /// Returns the error if a segment could not be opened or read because this process lacks permission or resources.
+    /// Such a segment reads as zeros. The caller must not treat it as lost, because the file may be intact.
+    pub(crate) fn process_error(&self) -> Option<StorageError> {
+        self.process_error.clone()
     }
 
     pub(crate) fn log_id(&self) -> u32 {
@@ -103,10 +105,23 @@ impl<'a, D: Disk> ReadWindow<'a, D> {
     }
 
     /// Returns whether the file of the current segment could be opened, and has at least the size of a segment.
-    pub(crate) async fn has_full_size(&self) -> bool {
+    pub(crate) async fn has_full_size(&mut self) -> bool {
         let Some(file) = &self.file else { return false };
-        let size = self.disk.size_bytes(file).await;
-        size.is_ok_and(|size| size >= self.manifest.segment_bytes)
+        match self.disk.size_bytes(file).await {
+            Ok(size) => size >= self.manifest.segment_bytes,
+            Err(error) => {
+                self.note_error("measure", error);
+                false
+            }
+        }
+    }
+
+    /// Keeps the error of an operation on the current segment, if it says nothing about the segment itself.
+    fn note_error(&mut self, operation: &'static str, error: io::Error) {
+        if let Some(number) = self.number.filter(|_| is_process_error(&error)) {
+            let path = segment_path(self.directory, number);
+            self.process_error = Some(StorageError::io(operation, &path, error));
+        }
     }
 
     /// Reads the byte range `extent` of a segment. Unreadable parts are returned as zeros. The result is shorter than
@@ -134,16 +149,9 @@ impl<'a, D: Disk> ReadWindow<'a, D> {
         }
         self.restart_at(0);
         let path = segment_path(self.directory, number);
-        self.file = match self.disk.open(&path, OpenMode::Existing).await {
-            Ok(file) => Some(file),
-            Err(error) => {
-                if is_process_error(&error) {
-                    self.open_error = Some(StorageError::io("open", &path, error));
-                }
-                None
-            }
-        };
+        let opened = self.disk.open(&path, OpenMode::Existing).await;
         (self.number, self.first_unreadable) = (Some(number), None);
+        self.file = opened.map_err(|error| self.note_error("open", error)).ok();
     }
 
     /// Returns the offset of the piece that follows the window.
@@ -182,6 +190,9 @@ impl<'a, D: Disk> ReadWindow<'a, D> {
         let read = read.expect("a read was started for the next piece");
         let unreadable = self.first_unreadable.into_iter();
         self.first_unreadable = unreadable.chain(read.first_unreadable).min();
+        if let Some(error) = read.shortage {
+            self.note_error("read", error);
+        }
         self.pieces.push_back(read.block);
     }
 }

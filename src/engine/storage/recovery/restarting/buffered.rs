@@ -83,7 +83,8 @@ async fn rewrite_batch<D: Disk>(log: &LogFiles<D>, batch: &FoundBatch) -> Result
     let reread = read.block.bytes().get(offset - start..);
     let reread = reread.and_then(|it| batch_at(it, offset, log.manifest.log_id, segment));
     if !is_fully_read || !reread.is_some_and(|(it, _)| it.is_intact && it.hash == batch.hash) {
-        let error = io::Error::other("the page cache showed a batch that the disk lacks");
+        let lacks = || io::Error::other("the page cache showed a batch that the disk lacks");
+        let error = read.shortage.unwrap_or_else(lacks);
         let path = segment_path(&log.directory, segment.number);
         return Err(StorageError::io("read", &path, error));
     }

@@ -168,7 +168,7 @@ impl<D: Disk> LogFiles<D> {
         };
         let witness = Witness {
             durable_sequence: sequence - 1,
-            items: self.read_witness_items(chain).await,
+            items: self.read_witness_items(chain).await?,
         };
         let witness_bytes = witness.encode(sequence).len();
         let payload = restart.encode();
@@ -205,7 +205,7 @@ impl<D: Disk> LogFiles<D> {
     /// Returns the content of the restart batch's witness: one item for each batch that no later batch has confirmed as
     /// durable. An item includes its batch's directory (list of records), which is read from disk again. A batch whose
     /// directory is invalid is left out.
-    async fn read_witness_items(&self, chain: &Chain) -> Vec<WitnessItem> {
+    async fn read_witness_items(&self, chain: &Chain) -> Result<Vec<WitnessItem>, StorageError> {
         let found_batches = || chain.links.iter().filter_map(Link::kept);
         let last_durable = found_batches()
             .map(|batch| batch.header.durable_sequence)
@@ -217,7 +217,7 @@ impl<D: Disk> LogFiles<D> {
             let bytes = window.bytes(&batch.extent()).await;
             items.extend(witness_item_of(batch, bytes));
         }
-        items
+        window.process_error().map_or(Ok(items), Err)
     }
 
     /// Chooses and prepares the segment and offset of the restart batch, and returns whether a segment header must

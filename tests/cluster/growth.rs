@@ -168,3 +168,37 @@ fn a_restore_on_one_node_grows_to_the_replicas_of_its_backup() {
         "hello"
     );
 }
+
+#[test]
+fn a_restore_gives_back_the_passive_replicas() {
+    let cluster = formed(4);
+    cluster.succeeds(&[
+        "keyspace",
+        "create",
+        "p",
+        "--machine",
+        "map",
+        "--replicas",
+        "3",
+    ]);
+    cluster.succeeds(&["keyspace", "alter", "p", "--passive", "1"]);
+    let backup = cluster.directory().join("backup");
+    cluster.succeeds(&["backup", "create", "--to", text(&backup)]);
+    cluster.succeeds(&[
+        "restore",
+        "--from",
+        text(&backup),
+        "--keyspace",
+        "p",
+        "--as",
+        "copy",
+    ]);
+    eventually("three voters and a passive replica", || {
+        let shown = cluster.succeeds(&["group", "show", "2", "-o", "json"]);
+        let counts = (
+            replica_count(&cluster, "copy"),
+            shown.matches("\"passive\"").count(),
+        );
+        (counts == (4, 1)).then_some(()).ok_or(shown)
+    });
+}

@@ -270,6 +270,12 @@ fn a_backup_goes_through_a_pipe_and_a_broken_one_is_told() {
     );
     says("tar cz unpacked | margay backup verify -", 0, "2 keyspaces");
     says("margay backup verify saved.tar", 0, "2 keyspaces");
+    says(
+        "cp -r unpacked noted; (cd noted; sha256sum * >SHA256SUMS; touch .DS_Store ._manifest.json; mkdir notes; \
+         echo a >notes/b); tar -c noted | margay backup verify -",
+        0,
+        "2 keyspaces",
+    );
     for (line, words) in [
         ("cp -r unpacked two; tar -c two unpacked", "several folders"),
         ("cat saved.tar saved.tar", "more follows the end"),

@@ -1,7 +1,7 @@
 //! Writes and reads the zstd-compressed files of a backup. Files are streamed in pieces, so that memory use does not
 //! depend on their size.
 
-use super::manifest::{SavedFile, damaged, format_hash};
+use super::manifest::{SavedFile, damaged, format_hash, unreadable};
 use super::pacer::Pacer;
 use margay_engine::codes::{Code, Failure};
 use margay_engine::limits::{CHECKPOINT_CHUNK_BYTES, RECORD_BYTES_MAX};
@@ -148,7 +148,7 @@ pub(super) fn require_unchanged(
     pacer: &mut Pacer<'_>,
 ) -> Result<(), Failure> {
     let path = directory.join(&saved.name);
-    let read_failure = |error| damaged(&path, error);
+    let read_failure = |error| unreadable(&path, error);
     let file = File::open(&path).map_err(read_failure)?;
     let (found, written) = (file.metadata().map_err(read_failure)?.len(), saved.bytes);
     if found != written {
@@ -182,7 +182,7 @@ pub(super) fn require_unchanged(
 fn open(path: &Path) -> Result<Decoder<'static, BufReader<File>>, Failure> {
     File::open(path)
         .and_then(Decoder::new)
-        .map_err(|error| damaged(path, error))
+        .map_err(|error| unreadable(path, error))
 }
 
 /// A shared cell for the size and the hash of a file's decompressed content. It is set only once the file has been read
@@ -225,7 +225,7 @@ impl RecordReader {
 
     /// Reads and validates the next record. Returns `None` at the end of the file.
     pub(super) fn read(&mut self) -> Result<Option<RecordView<'_>>, Failure> {
-        let read_failure = |error| damaged(&self.path, error);
+        let read_failure = |error| unreadable(&self.path, error);
         if self.decoder.fill_buf().map_err(read_failure)?.is_empty() {
             return Ok(None);
         }

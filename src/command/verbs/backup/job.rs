@@ -11,7 +11,7 @@ use super::plan::KeyspaceBackup;
 use super::source::Source;
 use super::workers::{map_on_workers, transfer_worker_count};
 use crate::cluster::{Cluster, MachineOffers, endpoint_failure, node_names};
-use crate::terminal::{Console, Globals, refused};
+use crate::terminal::{Console, Globals, counted, refused};
 use margay_engine::codes::{Code, Failure, program};
 use margay_engine::limits::REPLICAS_DEFAULT;
 use margay_types::{GroupId, Rules};
@@ -47,7 +47,10 @@ pub(super) struct RestoredKeyspace {
     pub(super) groups: Vec<u32>,
     /// The groups in `groups` that were missing from the backup, and therefore started empty.
     pub(super) empty_groups: Vec<u32>,
+    /// The number of voters of each group.
     pub(super) replicas: usize,
+    /// The number of passive replicas that each group has or is getting.
+    pub(super) passive: usize,
     pub(super) bytes: u64,
     /// The number of client sessions in the backup. None of them survives the restore.
     pub(super) sessions: usize,
@@ -235,12 +238,12 @@ impl RestoreJob {
         let sources = keyspace.groups.iter().zip(&self.sources);
         let empty = sources.filter(|(_, source)| source.is_none());
         let empty_groups = empty.map(|(group, _)| group.number()).collect();
+        let first_group = keyspace.groups.first();
+        let (replicas, passive) = first_group.map_or((0, 0), |it| nodes.member_counts(*it));
         Ok(RestoredKeyspace {
             empty_groups,
-            replicas: keyspace
-                .groups
-                .first()
-                .map_or(0, |it| nodes.members(*it).len()),
+            replicas,
+            passive,
             name: keyspace.name,
             machine: keyspace.machine,
             existed,
@@ -280,6 +283,33 @@ impl RestoreJob {
                 "warning: keyspace {name} had {had} replicas, and may not grow to that by itself; \
                  after nodes have joined: margay keyspace alter {name} --replicas {had}"
             )));
+        }
+    }
+
+    /// Gives a keyspace that has just been restored the passive replicas that it had in the backup. The cluster fills them
+    /// in the background. A failure, such as too few nodes, only causes a warning, as in `request_growth`.
+    pub(super) fn request_passive(
+        &self,
+        console: &Console,
+        globals: &Globals,
+        restored: &mut RestoredKeyspace,
+    ) {
+        let (had, name) = (self.backup.keyspace.passive, &restored.name);
+        if had == 0 || restored.existed {
+            return;
+        }
+        let order = Order::Alter {
+            keyspace: name.clone(),
+            replicas: None,
+            passive: Some(u16::try_from(had).unwrap_or(u16::MAX)),
+        };
+        match Cluster::of(globals).try_ask(&ChangeRequest::new(order, Intent::Begin)) {
+            Ok(Ok(_)) => restored.passive = had,
+            Ok(Err(_)) | Err(_) => console.warn(&program::rename_commands(&format!(
+                "warning: keyspace {name} had {}, and has none now; \
+                 once there are enough nodes: margay keyspace alter {name} --passive {had}",
+                counted(had, "passive replica")
+            ))),
         }
     }
 

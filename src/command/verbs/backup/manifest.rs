@@ -15,12 +15,14 @@
 //! Every future format must retain the two manifest files and the JSON key `format`, so that an older binary can
 //! distinguish a newer backup from a damaged backup.
 
+use margay_client::input::{REPORT_BYTES_MAX, TEXT_BYTES_MAX, read_file};
 use margay_engine::codes::{Code, Failure};
+use margay_engine::storage::is_process_error;
 use margay_types::{GroupId, History};
 use margay_wire::admin::Slots;
 use serde::{Deserialize, Serialize};
 use std::fmt::Display;
-use std::fs;
+use std::io;
 use std::path::Path;
 use std::time::SystemTime;
 use xxhash_rust::xxh3::xxh3_128;
@@ -90,8 +92,12 @@ pub(super) struct SavedKeyspace {
     /// The index of the entry that created the keyspace in the log of group 0 (the metadata group). It distinguishes
     /// keyspaces that had the same name.
     pub(super) created: u64,
-    /// The number of members of the keyspace's first group, or 0 if that is unknown.
+    /// The number of voters of the keyspace's first group, or 0 if that is unknown. In a backup of release 0.1, the
+    /// passive members count too.
     pub(super) replicas: usize,
+    /// The number of passive members of the keyspace's first group.
+    #[serde(default)]
+    pub(super) passive: usize,
     /// How the keys are distributed over the groups. Can be null only in the backup of a stopped node: either the node
     /// did not know the layout, or `KeyLayout` has no variant for it.
     pub(super) keys: Option<KeyLayout>,
@@ -215,8 +221,9 @@ impl Manifest {
                 .with("reason", reason)
                 .remedy("name the directory that `margay backup create --to` has made"));
         }
-        let text = fs::read(&path).map_err(|error| damaged(&path, error))?;
-        let hash = fs::read(&hash_path).map_err(|error| damaged(&hash_path, error))?;
+        let text = read_file(&path, REPORT_BYTES_MAX).map_err(|error| unreadable(&path, error))?;
+        let hash =
+            read_file(&hash_path, TEXT_BYTES_MAX).map_err(|error| unreadable(&hash_path, error))?;
         if hash != hash_file_line(&text).as_bytes() {
             return Err(damaged(
                 &path,
@@ -293,7 +300,18 @@ fn hash_file_line(manifest: &[u8]) -> String {
     format!("{:032x}  {MANIFEST}\n", xxh3_128(manifest))
 }
 
-/// Returns the error for a file of a backup that is damaged or cannot be read.
+/// Returns the error for a file of a backup that cannot be read. A lack of rights, memory or file descriptors says
+/// nothing about the file, and must not make the operator discard an intact backup.
+pub(super) fn unreadable(file: &Path, error: io::Error) -> Failure {
+    match is_process_error(&error) {
+        true => Failure::new(Code::FileUnreadable)
+            .with("file", file.display())
+            .with("reason", error),
+        false => damaged(file, error),
+    }
+}
+
+/// Returns the error for a file of a backup that is damaged.
 pub(super) fn damaged(file: &Path, reason: impl Display) -> Failure {
     Failure::new(Code::BackupDamaged)
         .with("file", file.display())

@@ -7,6 +7,7 @@
 
 use super::request_limit::RequestLimit;
 use super::workers::WORKERS_MAX;
+use crate::cluster::ask_pooled;
 use crate::cluster::node_tables::fetch_table;
 use crate::cluster::{in_parallel, read_map, with_fallback_nodes};
 use crate::terminal::Globals;
@@ -16,6 +17,7 @@ use margay_client::operator::{
 use margay_engine::codes::{Code, Failure};
 use margay_types::{GroupId, History, Incarnation, NodeId, ShardId};
 use margay_wire::admin::{Keyspace, Map, MapRequest, NodeInfo, NodeInfoRequest};
+use margay_wire::admin::{MemberStatus, MemberType, StatusRequest};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -170,6 +172,38 @@ impl NodeConnections {
         let mut members = group.members.clone();
         members.sort_by_key(|node| group.leader.is_none_or(|leader| leader.node != *node));
         members
+    }
+
+    /// Returns the numbers of voters and of passive members of a group. The map does not tell them apart, so a member is
+    /// asked. Learners are not in the map, and do not count.
+    pub(super) fn member_counts(&self, group: GroupId) -> (usize, usize) {
+        let (members, deadline) = (self.members(group), self.globals.deadline());
+        let request = StatusRequest {
+            from_group: group,
+            groups_max: 1,
+        };
+        let status_at = |node| {
+            let status = ask_pooled(
+                self.addresses.get(node)?,
+                &request,
+                deadline.share(members.len()),
+            );
+            status.ok()?.groups.into_iter().find(|it| it.group == group)
+        };
+        let known = members
+            .iter()
+            .find_map(status_at)
+            .into_iter()
+            .flat_map(|it| it.members);
+        let is_passive =
+            |it: &MemberStatus| it.member_type == MemberType::Passive && members.contains(&it.node);
+        let (passive, voters): (Vec<_>, Vec<_>) = known.partition(is_passive);
+        // A learner that replaces a voter shares its node.
+        let passive = passive
+            .iter()
+            .filter(|it| voters.iter().all(|voter| voter.node != it.node));
+        let passive_count = passive.count();
+        (members.len() - passive_count, passive_count)
     }
 
     /// Returns the greatest number of shards that a node has.

@@ -265,7 +265,8 @@ impl Restore {
     ) -> Result<Vec<RestoredKeyspace>, Failure> {
         let mut keyspaces = Vec::new();
         for (job, existing) in jobs.iter().zip(existing) {
-            let restored = job.run(existing, nodes, pacer)?;
+            let mut restored = job.run(existing, nodes, pacer)?;
+            job.request_passive(console, &nodes.globals, &mut restored);
             job.request_growth(console, &nodes.globals, &restored);
             if jobs.len() > 1 && !restored.existed {
                 pacer.note(&format!("keyspace {} serves", restored.name));
@@ -452,7 +453,10 @@ fn report_text(report: &Report) -> String {
             it.name,
             it.machine,
             counted(it.groups.len(), "group"),
-            counted(it.replicas, "replica"),
+            match it.passive {
+                0 => counted(it.replicas, "replica"),
+                passive => format!("{} and {passive} passive", counted(it.replicas, "replica")),
+            },
             rough_size(it.bytes),
             counted(it.sessions, "session"),
         ),

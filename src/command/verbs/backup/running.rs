@@ -310,8 +310,10 @@ impl Backup<'_, '_> {
             if first_group.is_some_and(|it| self.nodes.map.group(it).is_none()) {
                 self.nodes.refresh();
             }
+            let (replicas, passive) = first_group.map_or((0, 0), |it| self.nodes.member_counts(it));
             self.manifest.keyspaces.push(SavedKeyspace {
-                replicas: first_group.map_or(0, |it| self.nodes.members(it).len()),
+                replicas,
+                passive,
                 name: keyspace.name,
                 machine: keyspace.machine,
                 created: keyspace.created.number(),

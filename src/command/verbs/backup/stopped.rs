@@ -18,6 +18,7 @@ use margay_engine::storage::EntryId;
 use margay_engine::storage::recovery::GroupStatus;
 use margay_machine::{Host, LiveEntry, LiveSet, Registry, guard};
 use margay_types::{GroupId, Index, OperationId};
+use margay_wire::admin::placement::{Placement, PlacementsRead};
 use margay_wire::admin::system::{Directory, DirectoryAnswer, SpreadKeyspaces, SystemQuery};
 use margay_wire::admin::{CensusRequest, KeyspaceSlots, Origin, decode, encode};
 use margay_wire::genesis::NAME_BYTES_MAX;
@@ -105,6 +106,7 @@ fn add_group(manifest: &mut Manifest, stored: &StoredReplica, saved: SavedGroup)
             machine: stored.machine().to_owned(),
             created,
             replicas: 0,
+            passive: 0,
             keys: None,
             all_groups: Vec::new(),
             groups: Vec::new(),
@@ -168,6 +170,8 @@ struct ClusterMetadata {
     spread: Vec<KeyspaceSlots>,
     /// The groups of the most recently deleted keyspaces.
     deleted: Vec<Origin>,
+    /// The members of each keyspace's first group, with their roles.
+    placements: Vec<Placement>,
 }
 
 impl ClusterMetadata {
@@ -180,8 +184,15 @@ impl ClusterMetadata {
             decode("answer of group 0", &output).ok()
         }
         let census = ask(host, &CensusRequest { known: None }).flatten();
+        let directory = ask(host, &Directory)?;
+        let first_groups = directory
+            .keyspaces
+            .iter()
+            .filter_map(|it| it.groups.first().copied());
+        let placements = ask(host, &PlacementsRead::of(first_groups.collect()));
         Some(Self {
-            directory: ask(host, &Directory)?,
+            placements: placements.unwrap_or_default().placements,
+            directory,
             spread: ask(host, &SpreadKeyspaces).unwrap_or_default(),
             deleted: census.unwrap_or_default().deleted,
         })
@@ -215,7 +226,10 @@ impl ClusterMetadata {
                 .iter()
                 .find(|it| Some(&it.group) == known.groups.first());
             saved.keys = KeyLayout::of(slots.map(|it| it.slots.clone()), &known.groups);
-            saved.replicas = first.map_or(0, |it| it.members.len());
+            let placement =
+                first.and_then(|first| self.placements.iter().find(|it| it.group == first.group));
+            saved.passive = placement.map_or(0, |it| it.actual.passive.len());
+            saved.replicas = first.map_or(0, |it| it.members.len().saturating_sub(saved.passive));
             saved.all_groups = all_groups;
         }
     }

@@ -322,11 +322,11 @@ fn copy_to_file(mut input: impl Read, path: &Path, pacer: &mut Pacer<'_>) -> Res
     Ok(bytes)
 }
 
-/// Extracts a tar archive into `folder`. Fails if the archive is truncated, has a file that does not belong in a
-/// backup, or seems to contain several backups. The files are not checked against the manifest here.
+/// Extracts a tar archive into `folder`. Skips files that belong to no backup, such as `SHA256SUMS`. Fails if the
+/// archive is truncated, or seems to contain several backups. The files are not checked against the manifest here.
 fn unpack(input: impl Read, folder: &Path, pacer: &mut Pacer<'_>) -> Result<(), Failure> {
     let mut archive = tar::Archive::new(input);
-    let mut first_parent: Option<PathBuf> = None;
+    let (mut first_parent, mut etcd_file): (Option<PathBuf>, Option<PathBuf>) = (None, None);
     for entry in archive.entries().map_err(read_failure)? {
         // Discard the `tar` crate's error, because it would quote arbitrary bytes of the input.
         let mut entry = entry.map_err(|_| {
@@ -341,18 +341,21 @@ fn unpack(input: impl Read, folder: &Path, pacer: &mut Pacer<'_>) -> Result<(), 
             .unwrap_or_default();
         if entry.header().entry_type().is_dir() {
             continue;
-        } else if !is_backup_file_name(name)
-            && (name.ends_with("db") || path.iter().any(|it| it == "member"))
-        {
+        } else if !is_backup_file_name(name) {
+            pacer.note(&format!(
+                "note: {path:?} is skipped, because it is no file of a backup"
+            ));
+            if name.ends_with("db") || path.iter().any(|it| it == "member") {
+                etcd_file.get_or_insert(path);
+            }
+            continue;
+        } else if !entry.header().entry_type().is_file() {
             return Err(Failure::new(Code::BackupUnfit)
-                .with("reason", format!("it is an archive with {path:?}"))
-                .remedy(
-                    "unpack it with `tar -x`, and name the snapshot or the directory of the member",
-                ));
-        } else if !is_backup_file_name(name) || !entry.header().entry_type().is_file() {
-            return Err(read_failure(format!(
-                "it has {path:?}, which no backup has"
-            )));
+                .with(
+                    "reason",
+                    format!("in this archive, {path:?} is a link or a sparse file"),
+                )
+                .remedy("unpack it with `tar -x`, and name the directory"));
         }
         let parent = path.with_file_name("");
         if *first_parent.get_or_insert_with(|| parent.clone()) != parent {
@@ -364,9 +367,13 @@ fn unpack(input: impl Read, folder: &Path, pacer: &mut Pacer<'_>) -> Result<(), 
         }
     }
     require_end(archive.into_inner())?;
-    match folder.join(MANIFEST_HASH).exists() {
-        true => Ok(()),
-        false => Err(read_failure("it is cut short: it ends before its manifest")),
+    let unfit = |reason: String| Failure::new(Code::BackupUnfit).with("reason", reason);
+    match (first_parent, etcd_file) {
+        _ if folder.join(MANIFEST_HASH).exists() => Ok(()),
+        (None, Some(path)) => Err(unfit(format!("it is an archive with {path:?}")).remedy(
+            "unpack it with `tar -x`, and name the snapshot or the directory of the member",
+        )),
+        _ => Err(read_failure("it is cut short: it ends before its manifest")),
     }
 }
 

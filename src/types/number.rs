@@ -131,6 +131,8 @@ impl Rules {
     pub const GROWTH: Self = Self::new(13);
     /// The first version in which a group is sealed, so that it serves no more clients, before it is deleted.
     pub const SEALING: Self = Self::new(14);
+    /// The first version in which the leader of the metadata group asks the nodes how much room they have.
+    pub const ROOM: Self = Self::SEALING;
     /// The newest cluster version that this release supports.
     pub const NEWEST: Self = Self::SEALING;
 }

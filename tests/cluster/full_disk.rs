@@ -299,3 +299,79 @@ fn a_full_disk_is_emptied_by_acknowledging() {
     pusher.push(pushed..pushed + 128);
     assert_eq!(taker.drain(pushed), pushed..pushed + 128);
 }
+
+#[test]
+fn growth_skips_a_node_on_which_the_group_does_not_fit_until_it_has_room() {
+    take_turn_alone();
+    let mut cluster = Cluster::blank(1);
+    cluster.succeeds(&[
+        "bootstrap",
+        "--name",
+        "prod",
+        "--nodes",
+        &cluster.endpoints()[0],
+    ]);
+    let (mut random, file) = (
+        margay_types::Random::new(1),
+        cluster.directory().join("value"),
+    );
+    let value = Vec::from_iter((0..125_000).flat_map(|_| random.next_number().to_le_bytes()));
+    fs::write(&file, value).unwrap();
+    for name in ["large", "small"] {
+        cluster.succeeds(&["keyspace", "create", name, "--machine", "map"]);
+    }
+    for key in 0..90 {
+        cluster.succeeds(&[
+            "kv",
+            "put",
+            "large",
+            &key.to_string(),
+            "--file",
+            text(&file),
+        ]);
+    }
+    for name in ["second", "third"] {
+        let mut new = cluster.stranger(name);
+        if SmallDisk::under(&mut new).is_none() {
+            return;
+        }
+        new.start();
+        cluster.nodes.push(new);
+        cluster.operator(&["node", "join", cluster.endpoints().last().unwrap()]);
+    }
+    let replica_count = |cluster: &Cluster, name| {
+        let shown = cluster.succeeds(&["keyspace", "show", name, "-o", "json"]);
+        let shown: serde_json::Value = serde_json::from_str(&shown).unwrap();
+        shown["groups"][0]["replicas"].as_array().unwrap().len()
+    };
+    eventually(
+        "health names the lack of room, and the small keyspace has grown",
+        || {
+            let said = String::from_utf8_lossy(&cluster.operator(&["health"]).stdout).into_owned();
+            let counts = ["large", "small"].map(|it| replica_count(&cluster, it));
+            (said.contains("has no room for a replica") && counts == [1, 3])
+                .then_some(())
+                .ok_or((said, counts))
+        },
+    );
+    assert!(
+        cluster
+            .nodes
+            .iter()
+            .all(|it| space(it) == Ok(SpaceMark::Free))
+    );
+    cluster.succeeds(&["kv", "put", "small", "a", "b"]);
+    for key in 5..90 {
+        cluster.succeeds(&["kv", "delete", "large", &key.to_string()]);
+    }
+    cluster.succeeds(&[
+        "backup",
+        "create",
+        "--to",
+        text(&cluster.directory().join("backup")),
+    ]);
+    eventually("the keyspace grows once it fits", || {
+        let count = replica_count(&cluster, "large");
+        (count == 3).then_some(()).ok_or(count)
+    });
+}

@@ -276,3 +276,34 @@ fn a_log_that_has_room_again_counts_as_full_for_a_while() {
     world.steps(usize::try_from(RECENTLY_FULL_NS / TICK_NS).unwrap() + 100);
     assert!(!is_full(&mut world));
 }
+
+#[test]
+fn a_log_that_fills_again_and_again_says_so_once_and_then_that_it_has_room() {
+    let mut world = formed(1, 1);
+    let lines = |world: &mut World| {
+        let notices = world.shard(0).take_notices().into_iter();
+        Vec::from_iter(
+            notices
+                .filter(|it| it.code == Code::LittleSpace)
+                .map(|it| it.text),
+        )
+    };
+    let mut client = Client::connect(&mut world, 0, 1);
+    for session in client.open_many(&mut world, 3) {
+        world.nodes[0].disk.set_capacity_bytes(0);
+        write_until_refused(&mut world, &mut client, session);
+        world.steps(60);
+        world.nodes[0].disk.set_capacity_bytes(u64::MAX);
+        world.until("it has room", |world| {
+            (world.shard(0).space_level() == SpaceLevel::Free).then_some(())
+        });
+        world.steps(60);
+    }
+    let said = lines(&mut world);
+    assert!(said.len() == 1 && said[0].contains("refused"), "{said:?}");
+    world.steps(usize::try_from(RECENTLY_FULL_NS / TICK_NS).unwrap() + 100);
+    assert_eq!(
+        lines(&mut world),
+        ["there is enough space again: commands are accepted"]
+    );
+}

@@ -136,9 +136,12 @@ impl Scene {
         self.world.overheard = Some(Vec::new());
         let reports = words.filter_map(|(.., body)| match step_word(&body).unwrap() {
             StepWord::Report(report) => Some(report),
-            StepWord::Step(_) | StepWord::Hint(_) | StepWord::Noted(..) | StepWord::NoSlot(_) => {
-                None
-            }
+            StepWord::Step(_)
+            | StepWord::Hint(_)
+            | StepWord::Noted(..)
+            | StepWord::NoSlot(_)
+            | StepWord::RoomWanted
+            | StepWord::Room(_) => None,
             _ => unreachable!(),
         });
         reports.filter(|it| it.group == GROUP).collect()

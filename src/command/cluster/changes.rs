@@ -420,7 +420,7 @@ impl ChangeJob {
             return Ok(());
         }
         Err(refused::about("change", &self.cause)
-            .because("it was cancelled, or another change has taken its place")
+            .because("it was cancelled or superseded, or a new replica has not fitted on its node (M306)")
             .remedy("margay group list   shows the groups as they are now"))
     }
 

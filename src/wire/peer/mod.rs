@@ -72,5 +72,8 @@ pub use removal::{Proof, RemovalWord, removal_word, write_removal_word};
 pub use repair_request::{Plea, pleas, write_pleas};
 pub use replaced_nodes::{places, write_places};
 pub use stamps::{StampWord, stamps, write_stamps};
-pub use steps::{Filling, Hint, Hold, Report, Step, StepWord, Wishes, step_word, write_step_word};
+pub use steps::{
+    Filling, Footprint, Hint, Hold, Report, RoomReport, Step, StepWord, Wishes, step_word,
+    write_step_word,
+};
 pub use stream::{StreamOffer, StreamSays, StreamWord, stream, write_stream};

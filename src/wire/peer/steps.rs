@@ -21,7 +21,7 @@ use crate::admin::{decode, encode};
 use crate::error::WireError;
 use crate::frame::{AnyKind, FrameWriter};
 use core::fmt;
-use margay_types::{GroupId, NodeId, ReplicaNumber, Revision, Stamp};
+use margay_types::{GroupId, NodeId, ReplicaNumber, Revision, ShardId, Stamp};
 use serde::{Deserialize, Serialize};
 
 /// A request for a membership change: the members that group 0 (the metadata group) wants a group to have.
@@ -200,6 +200,32 @@ pub enum StepWord {
     /// Tells the leader of group 0 that the sending node cannot create a replica of this group, because the log in
     /// which it would store the replica has reached its limit of groups.
     NoSlot(GroupId),
+    /// Asks each shard of a node for a [`RoomReport`]. Sent by the leader of group 0, from cluster version 14 on.
+    RoomWanted,
+    /// The answer of one shard to `RoomWanted`.
+    Room(RoomReport),
+}
+
+/// An amount of memory and of disk space.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Footprint {
+    /// The bytes of memory.
+    pub memory_bytes: u64,
+    /// The bytes of disk space.
+    pub disk_bytes: u64,
+}
+
+/// What the leader of group 0 (the metadata group) must know of one shard, to place new replicas only where they fit.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RoomReport {
+    /// The shard that reports.
+    pub shard: ShardId,
+    /// How much more the shard can use before it refuses commands.
+    pub free: Footprint,
+    /// The groups whose whole state the shard has, each with what a further replica would need.
+    pub replicas: Vec<(GroupId, Footprint)>,
+    /// The groups whose state has not fitted into the node's memory.
+    pub unloaded: Vec<GroupId>,
 }
 
 /// Appends a `PeerSteps` frame with `message` to `out`.

@@ -49,14 +49,15 @@ pub(super) const NO_QUORUM: Explanation = Explanation {
 
 pub(super) const CHANGE_STUCK: Explanation = Explanation {
     meaning: "A group cannot get the members that the cluster wants it to have. A node that should get a replica does \
-              not answer, the group has no quorum, or no node is left that could take a replica. The message names the \
-              change, one of its groups, and the cause.",
+              not answer, the group has no quorum, or no node is left that could take a replica and has the memory and \
+              the disk space for it. The message names the change, one of its groups, and the cause.",
     danger: "The group keeps the replicas that it has. If one of them was on a node that is gone, the group survives \
              one failure less than it should.",
-    done: "The other groups continue. This group continues automatically once the cause is removed.",
-    remedy: "Start the node that is named. If no node can take a replica, add one, or ask for fewer replicas with \
-             `margay keyspace alter`. To abandon a move, alter, rebalance or leave, run `margay change cancel`. A \
-             join, replace or remove cannot be cancelled.",
+    done: "The other groups continue. A new replica that fills its node is withdrawn before it votes. This group \
+           continues automatically once the cause is removed.",
+    remedy: "Start the node that is named, or give it the room that it lacks. If no node can take a replica, add one, \
+             or ask for fewer replicas with `margay keyspace alter`. To abandon a move, alter, rebalance or leave, run \
+             `margay change cancel`. A join, replace or remove cannot be cancelled.",
     avoid: "Do not stop a node that is leaving: it still has replicas that groups count on.",
     concerns: &["margay change list", "margay group show", "M305"],
 };

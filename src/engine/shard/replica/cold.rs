@@ -18,7 +18,7 @@ use crate::storage::manifest::ManifestFiles;
 use crate::storage::node_manifest::NodeManifest;
 use crate::storage::{Disk, LoadedEntries, LoadedKeptEntries, SegmentName, StorageError};
 use margay_raft::AppendEntries;
-use margay_types::{GroupId, Index, ReplicaNumber};
+use margay_types::{GroupId, Index, NodeId, ReplicaNumber};
 use margay_wire::admin::backup::CheckpointRoom;
 use margay_wire::peer::{Envelope, Missing};
 use std::cell::RefCell;
@@ -186,6 +186,8 @@ pub(crate) enum ColdResult<D: Disk> {
     /// The answer to an operator's request about resource usage: how many more bytes the log can take before it counts
     /// as short of space (`SpaceLevel::Soft`).
     DiskSpace(Requester, u64),
+    /// The same number, for a report to this node, which leads group 0.
+    RoomMeasured(NodeId, u64),
     /// The number of bytes by which the log can grow on disk.
     FreeBytes(u64),
     /// A write of the node's manifest (the file with the node's identity) has finished.

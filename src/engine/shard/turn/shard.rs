@@ -32,7 +32,7 @@ use crate::shard::control::{Changes, Manifest, NodeTableCopy, SystemGroup, upgra
 use crate::shard::parts::error::ShardError;
 use crate::shard::parts::facts::NodeFacts;
 use crate::shard::parts::requests::requester_kind::OperatorConnections;
-use crate::shard::parts::{Environment, Notice, SiblingPayload};
+use crate::shard::parts::{Environment, Notice, Requester, SiblingPayload};
 use crate::shard::repair::Repairs;
 use crate::shard::repair::forced_recovery::{OtherHistories, TakeOvers};
 use crate::shard::replica::cold::LoadPurpose;
@@ -210,7 +210,7 @@ impl<S: Environment> Shard<S> {
     /// Passes the result of a cold task to the component that started the task.
     fn on_cold_result(&mut self, done: ColdResult<S::Disk>) {
         let (groups, context, builds) = (&mut self.groups, &mut self.context, &mut self.builds);
-        let repairs = &mut self.repairs;
+        let (repairs, room) = (&mut self.repairs, &mut self.membership.room);
         match done {
             ColdResult::Loaded {
                 group,
@@ -266,10 +266,8 @@ impl<S: Environment> Shard<S> {
                 repairs.on_segments_gone(context, &segments);
                 self.stop.advance(groups, context, repairs);
             }
-            ColdResult::DiskSpace(to, bytes) => {
-                let query = self.health.on_disk_space(bytes);
-                self.gather_or_refuse(vec![to], query);
-            }
+            ColdResult::DiskSpace(to, bytes) => self.answer_usage(to, bytes),
+            ColdResult::RoomMeasured(to, bytes) => room.on_measured(groups, context, to, bytes),
             ColdResult::FreeBytes(bytes) => self.health.on_free_bytes(&mut context.log, bytes),
             ColdResult::CatchUpsDue => catch_up::on_catch_ups_due(groups, context),
             ColdResult::WriteDue => {}
@@ -279,6 +277,12 @@ impl<S: Environment> Shard<S> {
                 result,
             } => self.on_manifest_written(files, manifest, result),
         }
+    }
+
+    /// Gathers the answer to a request about resource usage, now that the free space of the disk is known.
+    fn answer_usage(&mut self, to: Requester, free_bytes: u64) {
+        let query = self.health.on_disk_space(free_bytes);
+        self.gather_or_refuse(vec![to], query);
     }
 
     /// Passes the result of a background read from the log to its replica. The number of concurrent reads is limited,

@@ -8,12 +8,13 @@
 //!   group's leader *invites* it to create a replica.
 
 use super::layout::{Constraint, Layout};
-use super::{Offers, PlacementDriver};
+use super::{Offers, PlacementDriver, is_live};
 use crate::shard::control::changes::Changes;
 use crate::shard::parts::Environment;
 use crate::shard::replica::ShardContext;
-use margay_types::{GroupId, NodeId};
+use margay_types::{GroupId, NodeId, Rules};
 use margay_wire::admin::MachineOffer;
+use margay_wire::peer::{RoomReport, StepWord};
 use std::collections::BTreeMap;
 
 /// How long a shard's report that it has no slot stays valid. The shard repeats the report at each invitation.
@@ -24,7 +25,15 @@ impl Changes {
     pub(crate) fn on_machine_offers(&mut self, node: NodeId, offers: Vec<MachineOffer>) {
         self.offers.insert(node, offers);
         if let Some(driver) = &mut self.driver {
+            driver.survey.on_connected(node);
             driver.planned_tick = None;
+        }
+    }
+
+    /// Records how much room a shard of `node` has.
+    pub(crate) fn on_room_report(&mut self, node: NodeId, report: RoomReport) {
+        if let Some(driver) = &mut self.driver {
+            driver.survey.on_report(node, report);
         }
     }
 
@@ -83,6 +92,38 @@ impl PlacementDriver {
         if self.no_slot_until.len() < count {
             self.planned_tick = None;
         }
+    }
+
+    /// Begins and ends the surveys of the nodes' room. The end of a survey causes a new plan.
+    pub(super) fn advance_survey<S: Environment>(&mut self, context: &mut ShardContext<S>) {
+        let tick = context.alarms.tick();
+        if self.survey.end_if_due(tick) {
+            self.planned_tick = None;
+        }
+        if context.rules() >= Rules::ROOM {
+            let rows = self.mirror.rows().iter();
+            let rows = rows.filter(|it| !it.is_gone() && is_live(context, it.node));
+            for node in self.survey.begin_if_due(&self.mirror, rows, tick) {
+                context
+                    .steps
+                    .queue_message(Some(node), StepWord::RoomWanted);
+            }
+        }
+    }
+
+    /// Returns whether the room of the nodes is known well enough to place new replicas. If not, asks for a survey.
+    pub(super) fn knows_room<S: Environment>(&mut self, context: &ShardContext<S>) -> bool {
+        context.rules() < Rules::ROOM || self.survey.is_recent_or_request(context.alarms.tick())
+    }
+
+    /// Returns `constrained_layout` with the room of the nodes, as far as it is known.
+    pub(super) fn layout_with_room<S: Environment>(
+        &mut self,
+        context: &ShardContext<S>,
+        offers: &Offers,
+    ) -> Layout {
+        let room = self.survey.room(&self.mirror);
+        self.constrained_layout(context, offers).with_room(room)
     }
 
     /// Returns a `Layout` of the nodes and their replicas that includes all known constraints.

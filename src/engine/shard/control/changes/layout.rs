@@ -10,6 +10,7 @@
 //! Nodes in the same *zone* may fail together, so the members of a group go to different zones where possible.
 
 use super::mirror::PlacementMirror;
+use super::room::Room;
 use crate::limits::GROUPS_PER_NODE_MAX;
 use crate::shard::replica::leader_balance::{common_shard_count, preferred_position};
 use margay_types::{GroupId, NodeId, Rules};
@@ -92,6 +93,7 @@ pub(super) struct Layout {
     shard_groups_max: usize,
     rules: Rules,
     constraints: BTreeMap<(GroupId, NodeId), Constraint>,
+    room: Room,
 }
 
 impl Layout {
@@ -127,6 +129,7 @@ impl Layout {
             shard_groups_max,
             rules,
             constraints: BTreeMap::new(),
+            room: Room::default(),
         };
         for placement in mirror.all() {
             layout.shift_members(
@@ -139,6 +142,15 @@ impl Layout {
             }
         }
         layout
+    }
+
+    /// Returns this layout with the memory and disk space that the nodes have left. Without it, everything fits.
+    pub(super) fn with_room(self, room: Room) -> Self {
+        Self { room, ..self }
+    }
+
+    pub(super) const fn room(&self) -> &Room {
+        &self.room
     }
 
     fn position(&self, node: NodeId) -> Option<usize> {
@@ -205,6 +217,7 @@ impl Layout {
         host.shard_load(group) < self.shard_groups_max
             && host.replica_count < GROUPS_PER_NODE_MAX
             && self.constraint(group, host.node).is_none()
+            && self.room.shortage(group, host.node).is_none()
     }
 
     /// Returns whether `node` can currently take a replica of `group`.
@@ -391,8 +404,11 @@ impl Layout {
         }
     }
 
-    /// Updates this layout's counts of replicas for a change of a group's members from `before` to `after`.
+    /// Updates this layout's counts and room for a change of a group's members from `before` to `after`.
     pub(super) fn shift_members(&mut self, group: GroupId, before: &Members, after: &Members) {
+        for node in after.nodes().filter(|it| !before.has(*it)) {
+            self.room.reserve(group, node);
+        }
         let before = before.nodes().map(|node| (node, -1));
         for (node, delta) in after.nodes().map(|node| (node, 1)).chain(before) {
             if let Some(at) = self.position(node) {

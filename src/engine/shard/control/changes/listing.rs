@@ -16,6 +16,7 @@ use super::automatic::{actual_differs, busy_nodes, group_members, system_members
 use super::growth;
 use super::layout::{Constraint, Layout, Liveness};
 use super::mirror::PlacementMirror;
+use super::room::Room;
 use super::step_queue::StepQueue;
 use margay_types::{GroupId, NodeId};
 use margay_wire::admin::placement::Placement;
@@ -41,8 +42,14 @@ pub(super) fn changes(mirror: &PlacementMirror, layout: &Layout, steps: &StepQue
             }
         }
     };
+    let unlimited = layout.clone().with_room(Room::default());
     for placement in mirror.user_groups() {
-        for cause in causes(mirror, layout, placement) {
+        let mut causes = causes(mirror, layout, placement);
+        if let Some(obstacle) = room_obstacle(mirror, layout, &unlimited, placement) {
+            causes.retain(|it| *it != Cause::Refill);
+            add_group(Cause::Refill, placement.group, Some(obstacle));
+        }
+        for cause in causes {
             let obstacle = obstacle(mirror, layout, placement, &cause);
             let obstacle = obstacle.or_else(|| steps.obstacle(placement.group).cloned());
             add_group(cause, placement.group, obstacle);
@@ -230,4 +237,37 @@ fn obstacle(
             };
             lacks_node.then_some(Obstacle::NoNode)
         })
+}
+
+/// Returns an obstacle if the group would get a new replica in the layout `unlimited`, but gets none in `layout`,
+/// because the nodes lack room.
+fn room_obstacle(
+    mirror: &PlacementMirror,
+    layout: &Layout,
+    unlimited: &Layout,
+    placement: &Placement,
+) -> Option<Obstacle> {
+    if placement.wanted.is_open || !mirror.is_confirmed(placement) {
+        return None;
+    }
+    let new_nodes = |layout: &Layout| {
+        let grown = growth::next_growth(mirror, layout, placement)
+            .unwrap_or_default()
+            .1;
+        let mut nodes: Vec<NodeId> = group_members(placement, layout).nodes().collect();
+        nodes.extend(grown.nodes());
+        nodes.retain(|it| !placement.wanted.members.has(*it));
+        nodes
+    };
+    let shortage = |node| Some((node, layout.room().shortage(placement.group, node)?));
+    let (node, (resource, needed_bytes, free_bytes)) =
+        new_nodes(unlimited).into_iter().find_map(shortage)?;
+    new_nodes(layout).is_empty().then(|| {
+        Obstacle::Held(format!(
+            "node {node} has no room for a replica: that would need about {} MiB of {}, and {} MiB are free",
+            needed_bytes.div_ceil(1 << 20),
+            resource.name(),
+            free_bytes >> 20
+        ))
+    })
 }

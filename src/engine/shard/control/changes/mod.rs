@@ -12,8 +12,9 @@
 //! 3. That leader reports back, and `reports` records the actual members in group 0.
 //!
 //! `requests` is the entry point for operators. `mirror` caches the state of group 0, `layout` models the load of the
-//! nodes, and `constraints` tracks which nodes cannot take a group. `leaders` chooses preferred leaders, and `listing`
-//! lists the changes in progress.
+//! nodes, and `constraints` tracks which nodes cannot take a group. `room_survey` asks the nodes for their free
+//! memory and disk space, and `room` models it. `leaders` chooses preferred leaders, and `listing` lists the changes in
+//! progress.
 //!
 //! `layout`, `automatic`, `growth`, `orders`, `leaders` and `listing` only compute, and send nothing.
 //!
@@ -35,19 +36,24 @@ mod order_lock;
 mod orders;
 mod reports;
 mod requests;
+mod room;
+mod room_survey;
 #[cfg(test)]
 mod samples;
 mod step_queue;
 
+use crate::codes::Code;
 use crate::limits::TICK_NS;
 use crate::shard::control::{NOT_READY, SystemGroup};
-use crate::shard::parts::Environment;
+use crate::shard::parts::{Environment, Notice};
 use crate::shard::replica::{Group, ShardContext};
 use crate::storage::SpaceLevel;
 use layout::{Layout, Liveness};
 use margay_types::{GroupId, Incarnation, Index, NodeId, Rules, Term};
 use margay_wire::admin::placement::{Edit, PlacementsEdit, Wanted};
-use margay_wire::admin::{Change, ClusterSetting, MachineOffer, NodeChange, NodeRow, NodeState};
+use margay_wire::admin::{
+    Cause, Change, ClusterSetting, MachineOffer, NodeChange, NodeRow, NodeState,
+};
 use margay_wire::refusal::Refusal;
 use mirror::PlacementMirror;
 use std::collections::BTreeMap;
@@ -89,6 +95,7 @@ struct PlacementDriver {
     /// directory. A new leader does not inherit these ticks, and starts from the current tick.
     liveness_by_node: BTreeMap<Incarnation, (u64, Liveness)>,
     steps: StepQueue,
+    survey: room_survey::RoomSurvey,
     /// The edits that result from the groups' reports, and that wait for the next log entry.
     pending_report_edits: BTreeMap<GroupId, Vec<Edit>>,
     /// The groups that have split into two forks, because two of their replicas were each recovered by force. Group 0
@@ -178,6 +185,7 @@ impl PlacementDriver {
         self.update_liveness(system.context);
         self.expire_no_slot_reports(tick);
         self.dispatch_steps(system.context);
+        self.advance_survey(system.context);
         // Propose nothing until the previous entries are applied. Edits that arrive meanwhile are batched.
         if self.mirror.has_unapplied() {
             return Ok(());
@@ -190,6 +198,7 @@ impl PlacementDriver {
         if self.planned_tick.is_none_or(is_due) {
             edits = self.plan(system.context, offers);
             self.dispatch_steps(system.context);
+            self.advance_survey(system.context);
         }
         let pending_report_edits = std::mem::take(&mut self.pending_report_edits).into_iter();
         let pending_report_edits = pending_report_edits
@@ -214,23 +223,46 @@ impl PlacementDriver {
     /// must change.
     fn plan<S: Environment>(
         &mut self,
-        context: &ShardContext<S>,
+        context: &mut ShardContext<S>,
         offers: &Offers,
     ) -> Vec<(GroupId, Edit)> {
         self.planned_tick = Some(context.alarms.tick());
         self.mirror.on_planned();
-        let mut layout = self.constrained_layout(context, offers);
+        let mut layout = self.layout_with_room(context, offers);
         self.steps.rebuild_queues(&self.mirror, &layout);
         self.stuck = listing::changes(&self.mirror, &layout, &self.steps);
         self.stuck.retain(|change| change.stuck.is_some());
+        if self.stuck.iter().any(|it| it.cause == Cause::Refill) {
+            self.survey.request();
+        }
         let short_groups = self.mirror.user_groups();
         let short_groups = short_groups.filter(|it| listing::lacks_voter(&self.mirror, it));
         self.short_groups = short_groups.map(|it| it.group).collect();
-        let mut planned_members = automatic::plan_all(&self.mirror, &mut layout, &self.steps);
+        let mut planned_members = self.plan_withdrawals(context);
+        if planned_members.is_empty() {
+            planned_members = automatic::plan_all(&self.mirror, &mut layout, &self.steps);
+        }
         // Plan growth only if nothing else is planned, so that the free nodes go first to groups that have lost a
         // replica. Growth is reconsidered in the next plan, which follows once the other edits are written.
         if planned_members.is_empty() {
             planned_members = self.plan_growth(&mut layout);
+        }
+        // New replicas wait for a survey of the nodes' room, whose end triggers the next plan.
+        let adds_replica = |mirror: &PlacementMirror, (id, wanted): &(GroupId, Wanted)| {
+            let before = mirror.get(*id).filter(|_| *id != GroupId::SYSTEM);
+            before.is_some_and(|it| {
+                wanted
+                    .members
+                    .nodes()
+                    .any(|node| !it.wanted.members.has(node) && !it.actual.members().has(node))
+            })
+        };
+        if planned_members
+            .iter()
+            .any(|it| adds_replica(&self.mirror, it))
+            && !self.knows_room(context)
+        {
+            planned_members.retain(|it| !adds_replica(&self.mirror, it));
         }
         // Skip groups with a report that is not written yet, because their plan is based on outdated members. Writing
         // the report triggers the next plan.
@@ -238,6 +270,31 @@ impl PlacementDriver {
             .into_iter()
             .filter(|(id, _)| !self.pending_report_edits.contains_key(id));
         edits.map(|(id, it)| (id, Edit::Want(it))).collect()
+    }
+
+    /// Plans to remove the new replicas that have not fitted on their nodes, and logs each of them.
+    fn plan_withdrawals<S: Environment>(
+        &mut self,
+        context: &mut ShardContext<S>,
+    ) -> Vec<(GroupId, Wanted)> {
+        let placements = self.mirror.user_groups().filter(|it| {
+            self.mirror.is_confirmed(it) && !self.pending_report_edits.contains_key(&it.group)
+        });
+        let mut plan = Vec::new();
+        for ((group, node, resource), wanted) in
+            self.survey.withdraw(placements, context.alarms.tick())
+        {
+            context.notices.push(Notice {
+                code: Code::ChangeStuck,
+                group: Some(group),
+                text: format!(
+                    "its new replica is withdrawn, because node {node} lacks the {}",
+                    resource.name()
+                ),
+            });
+            plan.push((group, wanted));
+        }
+        plan
     }
 
     /// Plans more voters for the groups that can grow. Plans nothing while an operator's request is not applied yet.

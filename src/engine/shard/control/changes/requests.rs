@@ -116,10 +116,11 @@ impl Changes {
             .new_keyspaces
             .iter()
             .any(|(index, _)| *index > applied)
+            || !driver.knows_room(system.context)
         {
             return Err(NOT_READY);
         }
-        let mut layout = driver.constrained_layout(system.context, &self.offers);
+        let mut layout = driver.layout_with_room(system.context, &self.offers);
         let plan = orders::leave(&driver.mirror, &mut layout, node);
         Ok(plan.map(|plan| moves(&driver.mirror, edits_of(plan))))
     }
@@ -158,7 +159,7 @@ impl Changes {
         let Some(driver) = PlacementDriver::for_request(&mut self.driver, system)? else {
             return Ok(Err(ChangeRefusal::RulesNeeded));
         };
-        let layout = driver.constrained_layout(system.context, &self.offers);
+        let layout = driver.layout_with_room(system.context, &self.offers);
         Ok(Ok(listing::changes(&driver.mirror, &layout, &driver.steps)))
     }
 
@@ -280,15 +281,18 @@ impl PlacementDriver {
     }
 
     fn plan_order<S: Environment>(
-        &self,
+        &mut self,
         system: &mut SystemGroup<'_, S>,
         offers: &Offers,
         order: &Order,
     ) -> Answer<Edits> {
-        let (mirror, mut layout) = (
-            &self.mirror,
-            self.constrained_layout(system.context, offers),
-        );
+        // A rebalance leaves out the moves that do not fit. For the other orders, the operator's command checks the room.
+        let mut layout = match order == &Order::Rebalance {
+            true if !self.knows_room(system.context) => return Err(NOT_READY),
+            true => self.layout_with_room(system.context, offers),
+            false => self.constrained_layout(system.context, offers),
+        };
+        let mirror = &self.mirror;
         let supports_growth = system
             .replica()
             .is_some_and(|it| it.machine.host.rules() >= Rules::GROWTH);

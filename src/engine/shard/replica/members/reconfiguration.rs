@@ -406,10 +406,16 @@ impl Leader<'_> {
         let since_ticks = context.alarms.tick() - requested_tick;
         let fitness = |member: Member| {
             let is_suspected = renew.contains(&member.node);
-            self.fitness_of(
+            let fitness = self.fitness_of(
                 member.number,
                 if is_suspected { since_ticks } else { u64::MAX },
-            )
+            );
+            // A new voter on a full node would count for the quorum, but refuse the commands.
+            let is_joining = configuration.intent_of(member.number) == Some(LearnerIntent::Vote);
+            match is_joining && context.peers.has_space(member.node, self.id()) == Some(false) {
+                true => fitness.min(Fitness::Behind),
+                false => fitness,
+            }
         };
         let planner = StepPlanner {
             configuration,

@@ -31,6 +31,8 @@ pub(crate) struct SpaceStatus {
     has_memory: bool,
     /// When `has_log_space` or `has_memory` last changed.
     changed_ns: Option<u64>,
+    /// When the log was last found full, as long as the node's text log has not said that there is space again.
+    reported_full_ns: Option<u64>,
 }
 
 impl Default for SpaceStatus {
@@ -39,6 +41,7 @@ impl Default for SpaceStatus {
             has_log_space: true,
             has_memory: true,
             changed_ns: None,
+            reported_full_ns: None,
         }
     }
 }
@@ -54,8 +57,7 @@ impl SpaceStatus {
         self.has_log_space && self.has_memory
     }
 
-    /// Checks whether the log or memory has become full, or has space again. Notifies the peers of a change. A change
-    /// in the log's space also gets a line in the node's text log.
+    /// Checks whether the log or memory has become full, or has space again. Notifies the peers of a change.
     ///
     /// While the log or memory is full, the leaders on this shard try to hand over to nodes with space.
     pub(crate) fn check<S: Environment>(
@@ -71,16 +73,7 @@ impl SpaceStatus {
             self.changed_ns = Some(context.now_ns);
             self.send(context, None);
         }
-        if has_space != before.0 {
-            context.notices.push(Notice {
-                code: Code::LittleSpace,
-                group: None,
-                text: match little_space_reason(groups, context, damaged) {
-                    Some(reason) => reason.text,
-                    None => "there is enough space again: commands are accepted".to_owned(),
-                },
-            });
-        }
+        self.report_log_space(groups, context, damaged);
         // Wait before handing over for lack of memory. All replicas of a group hold the same state, so the other
         // members' memory may be about to fill up too.
         let has_wait_passed = self
@@ -94,6 +87,32 @@ impl SpaceStatus {
                     group.hand_over_if_full(context);
                 }
             }
+        }
+    }
+
+    /// Writes a line to the node's text log when the log has become full, and another when it has had space for
+    /// `RECENTLY_FULL_NS`. Under load, a nearly full log alternates between both states several times a second.
+    fn report_log_space<S: Environment>(
+        &mut self,
+        groups: &Groups,
+        context: &mut ShardContext<S>,
+        damaged: &[DamagedGroup],
+    ) {
+        let now_ns = context.now_ns;
+        let reason = if self.has_log_space {
+            let is_over = |full_ns: &mut u64| now_ns - *full_ns >= RECENTLY_FULL_NS;
+            let text = "there is enough space again: commands are accepted";
+            self.reported_full_ns
+                .take_if(is_over)
+                .map(|_| text.to_owned())
+        } else if self.reported_full_ns.replace(now_ns).is_none() {
+            little_space_reason(groups, context, damaged).map(|it| it.text)
+        } else {
+            None
+        };
+        if let Some(text) = reason {
+            let (code, group) = (Code::LittleSpace, None);
+            context.notices.push(Notice { code, group, text });
         }
     }
 

@@ -110,6 +110,16 @@ impl<S: Environment> Shard<S> {
             }
             StepWord::Hint(hint) => self.changes.on_group_hint(&mut self.context, from, hint),
             StepWord::NoSlot(group) => self.changes.on_no_slot(&self.context, from, group),
+            StepWord::RoomWanted => {
+                let is_first = self.context.facts.shard == ShardId::FIRST;
+                for shard in self.context.siblings().filter(|_| is_first) {
+                    let (context, message) = (&mut self.context, StepWord::RoomWanted);
+                    self.siblings
+                        .forward_step_message(context, shard, Some(from), message);
+                }
+                self.membership.room.on_request(&self.context, from);
+            }
+            StepWord::Room(report) => self.changes.on_room_report(from, report),
             StepWord::Report(_) => {}
             // The enum is non-exhaustive, so this arm is required. Clippy warns if it matches a known message.
             _ => {}

@@ -127,6 +127,13 @@ impl Group {
         matches!(self.machine.state, MachineState::Unloaded(_))
     }
 
+    /// Returns whether this replica has dropped its state, or has failed to load its first one.
+    pub(crate) fn lacks_memory(&self) -> bool {
+        self.is_unloaded()
+            || (self.reload_state.attempts.is_some()
+                && matches!(self.machine.state, MachineState::AwaitingState(_)))
+    }
+
     /// Returns whether the machine runs with its whole state, and leaves the node some memory.
     pub(crate) fn does_state_fit<S: Environment>(&self, context: &ShardContext<S>) -> bool {
         self.machine.state.is_running() && !self.is_rebuilding() && !context.memory.is_exhausted()
@@ -330,10 +337,7 @@ impl Group {
                 ),
             ),
         };
-        let lacks_memory = self.is_unloaded()
-            || (self.reload_state.attempts.is_some()
-                && matches!(self.machine.state, MachineState::AwaitingState(_)));
-        lacks_memory.then(|| Notice {
+        self.lacks_memory().then(|| Notice {
             code,
             group: Some(self.id()),
             text,

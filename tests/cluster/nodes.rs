@@ -1,6 +1,8 @@
 //! Nodes join, drain, move, leave and are removed, by the commands of the manual as they are written.
 
-use crate::harness::{Cluster, Load, Node, PATIENCE, Shape, Verb, eventually, margay, node_on};
+use crate::harness::{
+    Cluster, Load, Node, PATIENCE, Shape, Verb, demand_logged, eventually, margay, node_on,
+};
 use margay_client::operator::{Deadline, ask_cluster};
 use margay_types::{GroupId, NodeId};
 use margay_wire::admin::{ChangeRequest, Intent, Order};
@@ -190,11 +192,11 @@ fn a_copy_of_a_data_directory_is_not_taken_for_the_node() {
     blank.start();
     old.spawn();
     assert_eq!(old.wait().code(), Some(20));
-    let blank = blank.address();
-    for verb in [&["move", "2"][..], &["replace", "2"], &["join"]] {
-        let command = [&["node"], verb, &[&blank]].concat();
-        refuses(&cluster, &command, (5, "a blank copy"));
-    }
+    refuses(
+        &cluster,
+        &["node", "move", "2", &blank.address()],
+        (5, "a blank copy"),
+    );
     let first = cluster.nodes[0].address();
     let mut elsewhere = margay(&["node", "move", "--all", &first]);
     let refused = elsewhere.env("MARGAY_CLUSTER", "staging").output();
@@ -202,6 +204,69 @@ fn a_copy_of_a_data_directory_is_not_taken_for_the_node() {
     assert!(said.contains("M147"), "{said}");
     cluster.nodes.push(second);
     cluster.succeeds(&["node", "move", "--all", &first, "--cluster", "prod"]);
+}
+
+#[test]
+fn a_clone_of_a_blank_directory_joins_and_replaces_as_a_node_of_its_own() {
+    let mut cluster = Cluster::with_groups_on(1, &[1, 1]);
+    let image = cluster.stranger("image");
+    let [mut joined, mut replacement] =
+        ["joined", "replacement"].map(|it| copy_of(&cluster, &image, it));
+    cluster.nodes.push(image);
+    cluster.nodes[2].start();
+    cluster.succeeds(&["node", "join", &cluster.nodes[2].address()]);
+    cluster.succeeds(&["keyspace", "create", "kv", "--machine", "map"]);
+    cluster.succeeds(&["kv", "put", "kv", "key", "kept"]);
+    cluster.nodes[2].kill();
+    replacement.start();
+    cluster.nodes[2] = replacement;
+    eventually("the loss is noticed", || {
+        let output = cluster.operator(&["node", "replace", "3", &cluster.nodes[2].address()]);
+        output.status.success().then_some(()).ok_or(output)
+    });
+    joined.start();
+    cluster.succeeds(&["node", "join", &joined.address()]);
+    cluster.nodes.push(joined);
+    for node in &mut cluster.nodes[2..] {
+        node.kill();
+        node.start();
+    }
+    cluster.succeeds(&["health", "--wait"]);
+    cluster.nodes[0].kill();
+    assert_eq!(cluster.succeeds(&["kv", "get", "kv", "key"]).trim(), "kept");
+}
+
+#[test]
+fn a_node_that_restarts_while_it_joins_reports_no_lost_replica() {
+    let mut cluster = Cluster::with_groups_on(1, &[1]);
+    for _ in 0..3 {
+        let address = add(&mut cluster);
+        let mut join = Verb::start(&cluster, &["node", "join", &address]);
+        let new = cluster.nodes.last_mut().expect("it was added");
+        demand_logged(new, "become node");
+        new.kill();
+        new.start();
+        if !join.wait().success() {
+            join = Verb::start(&cluster, &["node", "join", &address]);
+        }
+        join.demand_exit(0);
+        let log = cluster.nodes.last().expect("it was added").log();
+        assert!(!log.contains("M213"), "{log}");
+    }
+}
+
+#[test]
+fn a_command_that_waits_says_so_every_few_seconds() {
+    let cluster = Cluster::with_ready_machines();
+    cluster.nodes.iter().for_each(Node::pause);
+    let verbs = [
+        &["kv", "put", "kv", "a", "b"][..],
+        &["keyspace", "delete", "kv", "--yes"],
+        &["node", "leave", "3"],
+    ];
+    for verb in verbs.map(|words| Verb::start(&cluster, words)) {
+        verb.says("still waiting after 4s");
+    }
 }
 
 #[test]

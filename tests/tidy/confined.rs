@@ -29,6 +29,7 @@ const CONFINED: [Confined; 13] = [
         places: &[
             "src/node/runtime/",
             "src/command/",
+            "src/client/input/file.rs",
             // Only `restore` and `backup verify` call it.
             "src/doors/etcd/snapshot/member_log.rs",
             "src/node/config/",

@@ -6,7 +6,7 @@ use super::operator_failure::endpoint_failure;
 use super::restores::groups_being_restored;
 use crate::terminal::{Globals, refused};
 use margay_client::operator::{self, Deadline, OperatorError, Question};
-use margay_engine::codes::Code;
+use margay_engine::codes::{Code, Failure};
 use margay_types::GroupId;
 use margay_wire::Refusal;
 use margay_wire::admin::Map;
@@ -56,22 +56,25 @@ fn classify_error(
             failure.remedy("wait for `margay restore`; if that was interrupted, repeat it"),
         );
     }
+    LeaderError::Failed(leaderless_failure(map, group))
+}
+
+/// Returns the error for a group that has no leader.
+pub(crate) fn leaderless_failure(map: &Map, group: GroupId) -> Failure {
     let members = map.group(group).map_or(&[][..], |it| &it.members);
-    let failure = refused::group(group)
+    refused::group(group)
         .because("it has no leader that answers")
         .with("members", node_names(map, members.iter().copied()))
         .remedy("margay health   shows what the group waits for")
         .remedy(format!(
             "if its nodes are lost for good: margay recover plan {group}"
-        ));
-    LeaderError::Failed(failure)
+        ))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::cluster::samples;
-    use margay_engine::codes::Failure;
 
     #[test]
     fn a_leaderless_failure_lists_members_and_suggests_no_deletion() {

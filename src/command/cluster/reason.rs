@@ -141,7 +141,7 @@ fn node_reasons(snapshot: &ClusterSnapshot, node: NodeId) -> Vec<Reason> {
             code: reason.code,
             node: address.clone(),
             node_number: Some(node.number()),
-            since_ms: Some(reason.since_ms),
+            since_ms: Some(reason.since_ms).filter(|it| *it > 0),
             // The shard of a leader says nothing about the node that is behind.
             shard: reason
                 .shard
@@ -485,7 +485,7 @@ fn row(reason: &Reason, groups: &[u32]) -> Vec<String> {
     location.extend(reason.shard.map(|shard| format!("shard {shard}")));
     location.extend(format_groups(groups));
     let mut facts = reason.facts().to_owned();
-    if let Some(since_ms) = reason.since_ms.filter(|since_ms| *since_ms > 0) {
+    if let Some(since_ms) = reason.since_ms {
         facts += &format!(", for {}", time(since_ms));
     }
     vec![

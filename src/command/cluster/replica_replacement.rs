@@ -42,11 +42,16 @@ pub(crate) struct ReplaceTimeouts {
 
 impl ReplaceTarget<'_> {
     /// Returns what a replacement would do, or the progress of a running one. Changes nothing. `replica` is the replica
-    /// to replace, or `None` for the node's current replica.
+    /// to replace, or `None` for the node's current replica. A refusal that may be temporary is retried until `retries`
+    /// ends.
     ///
     /// # Errors
     /// Fails if the replica cannot be replaced, or if no leader answers.
-    pub(crate) fn plan(&self, replica: Option<ReplicaNumber>) -> Result<Replacement, LeaderError> {
+    pub(crate) fn plan(
+        &self,
+        replica: Option<ReplicaNumber>,
+        retries: Deadline,
+    ) -> Result<Replacement, LeaderError> {
         let (group, node, intent) = (self.group, self.node, Intent::Plan);
         let leader = self
             .map
@@ -64,7 +69,7 @@ impl ReplaceTarget<'_> {
             leader.map(|it| ask_pooled(&it.address, &request, Deadline::after(POLL_PAUSE_MAX)));
         match direct_answer {
             Some(Ok(answer)) if !matches!(answer, Replacement::Refused(_)) => Ok(answer),
-            Some(_) | None => self.ask(replica, intent, self.globals.deadline()),
+            Some(_) | None => self.ask(replica, intent, self.globals.deadline(), retries),
         }
     }
 
@@ -86,7 +91,8 @@ impl ReplaceTarget<'_> {
             let time_left = timeouts.overall.left().unwrap_or_default();
             let poll_deadline =
                 Deadline::after(self.globals.timeout().min(time_left.max(POLL_PAUSE_MAX)));
-            let replacement = match self.ask(Some(old), Intent::Begin, poll_deadline) {
+            let replacement = match self.ask(Some(old), Intent::Begin, poll_deadline, poll_deadline)
+            {
                 Ok(Replacement::Done { replica }) => return Ok(replica),
                 // The overall deadline was near when this poll began, so the poll may just have run out of time. Report
                 // the last progress instead of the error.
@@ -116,7 +122,7 @@ impl ReplaceTarget<'_> {
         }
     }
 
-    /// Sends the request to the leader. Retries until the deadline after two kinds of refusal, which may be temporary:
+    /// Sends the request to the leader. Retries until `retries` ends after two kinds of refusal, which may be temporary:
     ///
     /// * Another membership change is in progress.
     /// * Too few voters are up to date. This is not retried if the group needs all its members for a quorum.
@@ -125,6 +131,7 @@ impl ReplaceTarget<'_> {
         replica: Option<ReplicaNumber>,
         intent: Intent,
         deadline: Deadline,
+        retries: Deadline,
     ) -> Result<Replacement, LeaderError> {
         let request = ReplicaReplace {
             group: self.group,
@@ -158,7 +165,7 @@ impl ReplaceTarget<'_> {
                 refusal,
                 ReplaceRefusal::QuorumLost { .. } | ReplaceRefusal::ChangeUnderWay
             );
-            if !is_transient || self.needs_all_voters(refusal) || !deadline.pause(POLL_PAUSE_MAX) {
+            if !is_transient || self.needs_all_voters(refusal) || !retries.pause(POLL_PAUSE_MAX) {
                 return Err(LeaderError::Failed(self.refused(refusal)));
             }
             last_refusal = Some(refusal);

@@ -2,9 +2,10 @@
 //! no leader, but that does not mean that data is lost.
 
 use super::groups::GroupOverview;
+use super::polling::retry;
 use super::snapshot::ClusterSnapshot;
 use crate::terminal::Globals;
-use margay_client::operator::Deadline;
+use margay_client::operator::{Deadline, PAUSE};
 use margay_engine::codes::Code;
 use margay_types::{GroupId, NodeId};
 use std::collections::BTreeSet;
@@ -22,6 +23,38 @@ pub(crate) fn groups_being_restored(globals: &Globals) -> BTreeSet<GroupId> {
     let groups = GroupOverview::all(&snapshot);
     let restoring = groups.iter().filter(|it| awaits_restore(&snapshot, it));
     restoring.map(|it| it.group).collect()
+}
+
+/// The groups that have no leader. A caller with requests for many leaders skips them, because each would cost it a
+/// whole timeout.
+#[derive(Debug, Default)]
+pub(crate) struct LeaderlessGroups {
+    /// The groups that get a leader only when their restore goes on.
+    pub(crate) restoring: BTreeSet<GroupId>,
+    pub(crate) others: BTreeSet<GroupId>,
+}
+
+impl LeaderlessGroups {
+    /// Asks the nodes which of `groups` have no leader. Waits until `deadline` for those that may be electing one. Finds
+    /// none if the nodes do not answer.
+    pub(crate) fn among(groups: &BTreeSet<GroupId>, globals: &Globals, deadline: Deadline) -> Self {
+        let ask = || {
+            let timeout = Deadline::after(globals.timeout().min(SNAPSHOT_TIMEOUT));
+            let snapshot = ClusterSnapshot::of(&globals.addresses(), timeout).ok()?;
+            let mut found = Self::default();
+            for group in GroupOverview::all(&snapshot) {
+                if group.leader.is_none() && groups.contains(&group.group) {
+                    match awaits_restore(&snapshot, &group) {
+                        true => found.restoring.insert(group.group),
+                        false => found.others.insert(group.group),
+                    };
+                }
+            }
+            Some(found)
+        };
+        let is_electing = |it: &Option<Self>| it.as_ref().is_none_or(|it| !it.others.is_empty());
+        retry(deadline, PAUSE, ask, is_electing).unwrap_or_default()
+    }
 }
 
 /// Returns whether the group is still being restored.

@@ -48,7 +48,7 @@ impl ByteFormat {
     pub(crate) fn read_path(self, file: &Path) -> Result<Option<Vec<u8>>, Failure> {
         // Enough for the largest command that a cluster accepts, even if each byte is escaped as `\xNN`.
         const FILE_BYTES_MAX: usize = 4 * COMMAND_BYTES_MAX;
-        let mut bytes = Vec::new();
+        let (mut bytes, _reading) = (Vec::new(), super::wait_notes::suspend());
         let mut read = |source: &mut dyn Read| {
             let limit = FILE_BYTES_MAX as u64 + 1;
             source.take(limit).read_to_end(&mut bytes)

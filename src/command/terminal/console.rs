@@ -7,6 +7,7 @@
 use super::bytes::ByteFormat;
 use super::globals::{Color, Globals, Output};
 use super::text::{json_line, text_for};
+use super::wait_notes;
 use margay_engine::codes::{Code, Exit, Failure};
 use serde::Serialize;
 use std::cell::{Cell, RefCell};
@@ -115,13 +116,13 @@ impl Console {
             Output::Json => json_line(object),
             Output::Table => text(object),
         };
-        let line = text_for(&stdout(), &line);
+        let (line, _printing) = (text_for(&stdout(), &line), wait_notes::suspend());
         self.record_print_result(writeln!(stdout(), "{line}").and_then(|()| stdout().flush()));
     }
 
     /// Prints one value, as [`ByteFormat::output_bytes`] formats it.
     pub(crate) fn print_value(&self, byte_format: ByteFormat, value: &[u8]) {
-        let mut out = stdout().lock();
+        let (mut out, _printing) = (stdout().lock(), wait_notes::suspend());
         let printed = out.write_all(&byte_format.output_bytes(value, out.is_terminal()));
         self.record_print_result(printed.and_then(|()| out.flush()));
     }
@@ -139,7 +140,7 @@ impl Console {
         self.is_output_taken.set(true);
         // Rust's `stdout()` ignores the error from a descriptor that is not open for writing (`EBADF`). So write
         // through a `File` on a duplicate of the descriptor.
-        let mut out = stdout().lock();
+        let (mut out, _printing) = (stdout().lock(), wait_notes::suspend());
         let file = out.flush().and_then(|()| out.as_fd().try_clone_to_owned());
         let printed = file.and_then(|file| File::from(file).write_all(bytes));
         printed.map_err(|error| Failure::new(Code::ResultLost).with("reason", error))
@@ -259,6 +260,7 @@ impl Console {
 
 /// Prints a line to standard error, and ignores a write error.
 pub(crate) fn print_message(text: &str) {
+    let _printing = wait_notes::suspend();
     let _ = writeln!(stderr(), "{}", text_for(&stderr(), text));
 }
 

@@ -14,6 +14,7 @@ mod table;
 mod text;
 mod tls;
 mod version;
+pub(crate) mod wait_notes;
 mod watch_output;
 
 use margay_engine::codes::{Exit, Failure};

@@ -4,6 +4,7 @@
 use super::console::Console;
 use super::quantity::time;
 use super::text::text_for;
+use super::wait_notes::{self, CLEAR_LINE};
 use std::io::{Write, stderr};
 use std::time::Duration;
 
@@ -13,8 +14,6 @@ const BAR_COLUMNS: u64 = 20;
 const LINE_COLUMNS_MAX: usize = 79;
 /// The minimum time before the first plain line, and between two plain lines.
 const PLAIN_LINE_INTERVAL: Duration = Duration::from_secs(2);
-/// The terminal sequence that returns to the start of the line and clears it.
-const CLEAR: &str = "\r\x1b[K";
 
 /// The progress display of one task. Dropping it erases the bar.
 pub(crate) struct Progress<'a> {
@@ -35,7 +34,9 @@ impl<'a> Progress<'a> {
     /// Shows that `permille` thousandths of the task are done after `elapsed`, with an estimate of the remaining time.
     pub(crate) fn show(&mut self, elapsed: Duration, permille: u64, text: &str) {
         let line = line(elapsed, permille.min(1_000), text);
+        wait_notes::set_subject(text);
         if self.console.can_redraw() {
+            let _printing = wait_notes::suspend();
             let filled_columns = permille.min(1_000) * BAR_COLUMNS / 1_000;
             let bar = (0..BAR_COLUMNS).map(|at| if at < filled_columns { '#' } else { '-' });
             let line = format!("[{}] {line}", bar.collect::<String>());
@@ -43,7 +44,7 @@ impl<'a> Progress<'a> {
                 .chars()
                 .take(LINE_COLUMNS_MAX)
                 .collect();
-            let _ = write!(stderr(), "{CLEAR}{line}");
+            let _ = write!(stderr(), "{CLEAR_LINE}{line}");
         } else if elapsed >= self.last_printed.1 + PLAIN_LINE_INTERVAL
             && text != self.last_printed.0
         {
@@ -60,13 +61,14 @@ impl<'a> Progress<'a> {
 
     fn clear(&self) {
         if self.console.can_redraw() {
-            let _ = write!(stderr(), "{CLEAR}");
+            let _ = write!(stderr(), "{CLEAR_LINE}");
         }
     }
 }
 
 impl Drop for Progress<'_> {
     fn drop(&mut self) {
+        wait_notes::clear_subject();
         self.clear();
     }
 }

@@ -4,6 +4,7 @@
 use super::console::{Console, Envelope, ErrorReport};
 use super::globals::Output;
 use super::pipe::has_reader;
+use super::wait_notes::{self, Suspension};
 use margay_client::operator::Deadline;
 use margay_engine::codes::Failure;
 use rustix::termios::tcgetwinsize;
@@ -19,6 +20,8 @@ pub(crate) struct WatchOutput<'a> {
     console: &'a Console,
     interval: Duration,
     redraws: bool,
+    /// The pauses between the rounds are intended.
+    _no_wait_notes: Suspension,
 }
 
 /// The JSON output of one round: its time, and its result or error.
@@ -37,6 +40,7 @@ impl<'a> WatchOutput<'a> {
             console,
             interval,
             redraws,
+            _no_wait_notes: wait_notes::suspend(),
         }
     }
 

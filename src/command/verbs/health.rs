@@ -17,7 +17,7 @@
 
 use crate::cluster::services::mismatch_warnings;
 use crate::cluster::{ClusterSnapshot, Overview, Reason, Warning, rows};
-use crate::terminal::{Console, Globals, Outcome, columns, counted};
+use crate::terminal::{Console, Globals, Outcome, columns, counted, wait_notes};
 use clap::Args;
 use margay_client::operator::{Deadline, PAUSE};
 use margay_engine::codes::{Code, Exit, Failure, program};
@@ -95,6 +95,14 @@ impl Health {
                     .extend(mismatch_warnings(&snapshot, globals));
                 return Ok(overview);
             }
+            wait_notes::set_subject(&match &checked {
+                Ok((overview, _)) => overview
+                    .health
+                    .first()
+                    .map(|it| format!("M{} {}", it.code, it.text))
+                    .unwrap_or_default(),
+                Err(failure) => failure.summary(),
+            });
             let reason_count = checked.map_or(0, |(overview, _)| overview.health.len());
             if reason_count != last_reason_count {
                 last_reason_count = reason_count;

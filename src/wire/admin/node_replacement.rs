@@ -15,7 +15,7 @@ use super::map::MapNode;
 use margay_types::{ClusterId, Incarnation, Index, NodeId, Rules};
 use serde::{Deserialize, Serialize};
 
-/// One of the two requests that replace a lost node. Both are safe to repeat.
+/// One of the requests that replace a lost node. All are safe to repeat.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum NodeReplace {
     /// Asks the leader of group 0 (the metadata group) to give the number of a lost node to a new data directory.
@@ -27,6 +27,9 @@ pub enum NodeReplace {
     },
     /// Asks the new node, which belongs to no cluster yet, to join the cluster.
     Join(Welcome),
+    /// Asks a node that belongs to no cluster to give its data directory this new id. That is needed if the directory is
+    /// a copy of one that the cluster knows.
+    Renew(Incarnation),
 }
 
 /// The information that a new node needs in order to join a cluster.
@@ -70,4 +73,6 @@ pub enum NodeReplaced {
     RulesNeeded(Rules),
     /// The old node is not lost: the leader of group 0 has recently heard from it, or runs on it.
     Connected,
+    /// `Renew` has succeeded: the new id is on the node's disk.
+    Renewed,
 }

@@ -208,7 +208,7 @@ pub struct MemberStatus {
 pub struct HealthReason {
     /// The number in the problem's error code, such as 212 for the code `M212`.
     pub code: u16,
-    /// How long the problem has existed, in milliseconds. This is a duration, not a point in time.
+    /// How long the problem has existed, in milliseconds, or 0 if the node does not know.
     pub since_ms: u64,
     /// The shard, if the problem is limited to one.
     pub shard: Option<ShardId>,

@@ -217,3 +217,61 @@ fn a_target_that_fills_up_is_named_and_emptied() {
         &["M180", "No space left", "left: []"],
     );
 }
+
+#[test]
+fn a_node_is_replaced_beside_an_unfinished_restore_which_then_goes_on() {
+    let mut cluster = formed(3);
+    cluster.succeeds(&[
+        "keyspace",
+        "create",
+        "wide",
+        "--machine",
+        "map",
+        "--groups",
+        "40",
+        "--spread",
+    ]);
+    let value = with_large_value(&cluster, "kv");
+    for key in ["1", "2", "3", "4", "5", "6", "7", "8"] {
+        cluster.succeeds(&[
+            "kv",
+            "put",
+            "wide",
+            key,
+            "--file",
+            text(&cluster.directory().join("value")),
+        ]);
+    }
+    let to = cluster.directory().join("backup");
+    cluster.succeeds(&["backup", "create", "--to", text(&to)]);
+    let restore = [
+        "restore",
+        "--from",
+        text(&to),
+        "--keyspace",
+        "wide",
+        "--as",
+        "copy",
+    ];
+    let slow = Verb::start(&cluster, &[&restore[..], &["--rate", "64KiB"]].concat());
+    let is_unfinished = |cluster: &Cluster| {
+        let said = String::from_utf8_lossy(&cluster.operator(&["health"]).stdout).into_owned();
+        said.contains("M185").then_some(()).ok_or(said)
+    };
+    eventually("the restore has begun", || is_unfinished(&cluster));
+    slow.signal(Signal::KILL);
+    slow.wait();
+    cluster.nodes[2].kill();
+    cluster.nodes[2].wipe();
+    cluster.nodes[2].start();
+    eventually("the loss is noticed", || {
+        let output = cluster.operator(&["node", "replace", "3", &cluster.nodes[2].address()]);
+        output.status.success().then_some(()).ok_or(output)
+    });
+    assert_eq!(is_unfinished(&cluster), Ok(()));
+    cluster.succeeds(&restore);
+    cluster.succeeds(&["health", "--wait"]);
+    cluster.nodes[0].kill();
+    assert_eq!(large_value(&cluster, "kv"), value);
+    assert_eq!(cluster.operator(&["kv", "get", "copy", "8"]).stdout, value);
+}

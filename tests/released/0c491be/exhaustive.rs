@@ -97,10 +97,6 @@ matched! {
         Exists BadName UnknownMachine BadOptions BadGroupCount BadReplicaCount
     }
     margay_wire::admin::MemberType { Active Passive Reserve }
-    margay_wire::admin::NodeReplace { Replace Join }
-    margay_wire::admin::NodeReplaced {
-        InForce Joined OtherCluster NoSuchNode RulesNeeded Connected
-    }
     margay_wire::admin::RecoverStep { Look StandAside TakeOver }
     margay_wire::admin::RemainsState { Whole Forgot Split Damaged }
     margay_wire::admin::ReplaceRefusal {

@@ -55,7 +55,7 @@ impl Replace {
             node: node.node,
         };
         let replica = self.replica.map(ReplicaNumber::new);
-        let (state, old, new) = match target.plan(replica)? {
+        let (state, old, new) = match target.plan(replica, globals.deadline())? {
             Replacement::Possible { old, new } => ("possible", Some(old), Some(new)),
             Replacement::UnderWay { old, new, .. } => ("under-way", Some(old), Some(new)),
             Replacement::Done { replica } => ("done", None, Some(replica)),

@@ -4,9 +4,9 @@
 //! its session would time out. If the name were used again before then, for example by a restore, a lock could have two
 //! holders.
 
-use crate::cluster::{ClusterSnapshot, GroupOverview, ask_leader, ask_pooled, in_parallel};
+use crate::cluster::{ClusterSnapshot, GroupOverview, ask_pooled, in_parallel};
 use crate::terminal::{Console, Globals, time};
-use margay_client::operator::Deadline;
+use margay_client::operator::{Deadline, ask_leader};
 use margay_types::{GroupId, SessionId};
 use margay_wire::admin::{MapNode, SessionListRequest, SessionPage};
 use std::time::Duration;
@@ -39,7 +39,8 @@ impl Holders {
             let ask = |request: &SessionListRequest| {
                 let page = ask_pooled(snapshot.contact_address(node), request, deadline).ok();
                 page.or_else(|| {
-                    ask_leader(globals, &snapshot.map, request.group, request, deadline).ok()
+                    let group = (&snapshot.map, request.group);
+                    ask_leader(&globals.addresses(), group, request, deadline).ok()?
                 })
             };
             let led = groups.iter().filter(|it| it.leader == Some(node.node));

@@ -8,7 +8,7 @@ use super::key::Key;
 use super::kv_group::KvGroup;
 use super::read_options::ReadSource;
 use super::store::{Handle, Store};
-use crate::terminal::{Console, Globals, Outcome, has_reader, refused};
+use crate::terminal::{Console, Globals, Outcome, has_reader, refused, wait_notes};
 use clap::Args;
 use margay_client::sync::{Events, Watcher};
 use margay_client::watch::{ResetReason, Update, WatchError, WatchOptions};
@@ -77,6 +77,7 @@ impl Watch {
         }
         let key = self.key.bytes()?;
         let mut store = Store::open(console, globals, &self.key.keyspace)?;
+        let _waits_for_changes = wait_notes::suspend();
         store.require_kv_for("--revision", self.revision.is_some())?;
         let (mut options, groups) = match self.prefix {
             true => (WatchOptions::prefix(&key), store.groups()),

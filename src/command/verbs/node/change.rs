@@ -27,7 +27,7 @@ use std::fmt::Display;
 use std::time::Duration;
 
 /// The timeout of a request to a single node that may be down.
-const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+pub(super) const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The node that a verb is about.
 #[derive(Args, Debug)]
@@ -180,7 +180,7 @@ pub(super) fn find_row(table: &NodeTable, named: &NamedNode) -> Result<NodeRow, 
     })
 }
 
-/// Returns whether a process with this node's incarnation answers at the node's address.
+/// Returns whether a process with this node's incarnation answers at the node's address, blank or not.
 pub(super) fn is_running(node: &MapNode) -> bool {
     node_info(&node.address, PROBE_TIMEOUT).is_ok_and(|info| info.incarnation == node.incarnation)
 }

@@ -9,6 +9,7 @@
 //! A node is identified by its *incarnation*, which is the id of its data directory.
 
 use super::change::{self, Report, wait_for_row};
+use super::newcomer::Newcomer;
 use crate::cluster::changes::{self, ChangeOptions};
 use crate::cluster::node_tables::{fetch_table, row_name};
 use crate::cluster::{
@@ -47,12 +48,16 @@ impl Join {
         let globals = &with_fallback_nodes(globals)?;
         let (endpoints, address) = (globals.addresses(), self.address.to_string());
         let (map, table) = (read_map(globals)?, change::table(&endpoints, globals)?);
-        let new = change::fetch_node_info(globals, &address)?;
-        self.require_blank_or_admitted(&map, &table, &new)?;
+        let newcomer = Newcomer::fetch(globals, &address, Some(&table))?;
+        let new = newcomer.info();
+        self.require_blank_or_admitted(&map, &table, new)?;
         if let Some(row) = table.row_of(new.incarnation) {
-            change::reject_stray_copy(row, &address, &new)?;
+            change::reject_stray_copy(row, &address, new)?;
         }
         require_compatible_binary(globals, &map, &address)?;
+        if !self.change_options.dry_run {
+            newcomer.renew_if_copy(console, globals)?;
+        }
         let known_zone = table.row_of(new.incarnation).map(|row| row.zone.clone());
         let join = NodeChange::Join {
             incarnation: new.incarnation,

@@ -6,6 +6,7 @@ mod drain;
 mod join;
 mod leave;
 mod move_counts;
+mod newcomer;
 mod refill;
 mod replace;
 mod set;

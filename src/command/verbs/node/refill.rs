@@ -3,18 +3,19 @@
 //!
 //! Group 0 (the metadata group) is refilled first, because the new node learns about the other groups from it. The
 //! other groups are refilled several at a time. If one of them fails, the rest continue, and the failure is reported at
-//! the end. A group that is deleted in the meantime is skipped.
+//! the end. A group that is deleted in the meantime is skipped. So is a group that has no leader because its restore is
+//! unfinished. The cluster refills it by itself once the restore goes on.
 
 use crate::cluster::{
-    AddressSource, LeaderError, ReplaceTarget, ReplaceTimeouts, ask_pooled, node_name,
-    operator_failure, read_map,
+    AddressSource, LeaderError, LeaderlessGroups, ReplaceTarget, ReplaceTimeouts, ask_pooled,
+    leaderless_failure, node_name, operator_failure, read_map,
 };
 use crate::terminal::{Console, Globals, counted};
 use margay_client::operator::{Deadline, ask_cluster};
 use margay_engine::codes::{Code, Exit, Failure};
 use margay_types::{GroupId, NodeId, ReplicaNumber};
 use margay_wire::admin::{Map, Replacement, StatusRequest};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::channel;
 use std::thread;
@@ -48,6 +49,8 @@ pub(super) struct Refill<'a> {
     blocked: BTreeMap<GroupId, Failure>,
     /// The groups in which the replacement has failed. They are not tried again.
     failed: BTreeMap<GroupId, Failure>,
+    /// The number of groups that wait for a restore.
+    restoring_count: usize,
 }
 
 /// A progress message or a final result, sent by the thread that works on one group.
@@ -75,6 +78,7 @@ impl<'a> Refill<'a> {
             pending: Vec::new(),
             blocked: BTreeMap::new(),
             failed: BTreeMap::new(),
+            restoring_count: 0,
         };
         refill.check_groups()?;
         Ok(refill)
@@ -88,6 +92,11 @@ impl<'a> Refill<'a> {
     /// Returns the number of groups that still need a new replica and can get one.
     pub(super) fn pending_count(&self) -> usize {
         self.pending.len()
+    }
+
+    /// Returns the number of groups that can get their new replica only when their restore goes on.
+    pub(super) const fn restoring_count(&self) -> usize {
+        self.restoring_count
     }
 
     /// Replaces all replicas that can be replaced. If a group other than group 0 fails, only records the failure, which
@@ -167,9 +176,19 @@ impl<'a> Refill<'a> {
     fn check_groups(&mut self) -> Result<(), Failure> {
         self.failed.retain(|it, _| self.map.group(*it).is_some());
         let groups = self.groups().filter(|it| !self.failed.contains_key(it));
-        let groups: Vec<(GroupId, ())> = groups.map(|group| (group, ())).collect();
-        let (mut pending, mut blocked) = (Vec::new(), BTreeMap::new());
-        let lost = |group, (): &(), _: &dyn Fn(&str)| self.lost_replica(group);
+        let (groups, deadline): (BTreeSet<GroupId>, _) =
+            (groups.collect(), self.globals.deadline());
+        let LeaderlessGroups { restoring, others } =
+            LeaderlessGroups::among(&groups, self.globals, deadline);
+        let led = groups
+            .iter()
+            .filter(|it| !restoring.contains(it) && !others.contains(it));
+        let groups: Vec<(GroupId, ())> = led.map(|group| (*group, ())).collect();
+        let leaderless = others
+            .iter()
+            .map(|it| (*it, leaderless_failure(&self.map, *it)));
+        let (mut pending, mut blocked) = (Vec::new(), BTreeMap::from_iter(leaderless));
+        let lost = |group, (): &(), _: &dyn Fn(&str)| self.lost_replica(group, deadline);
         for_each_group(&groups, lost, |event| match event {
             GroupEvent::End(group, Ok(Some(old))) => pending.push((group, old)),
             GroupEvent::End(_, Ok(None) | Err(LeaderError::Gone(_))) | GroupEvent::Step(_) => {}
@@ -179,23 +198,27 @@ impl<'a> Refill<'a> {
             return Err(failure);
         }
         pending.sort_unstable();
-        (self.pending, self.blocked) = (pending, blocked);
+        (self.pending, self.blocked, self.restoring_count) = (pending, blocked, restoring.len());
         Ok(())
     }
 
     /// Returns the number of the replica that `group` expects on the new node, if the node lacks that replica or its
     /// replacement is still in progress. Returns `None` if there is nothing to replace.
-    fn lost_replica(&self, group: GroupId) -> Result<Option<ReplicaNumber>, LeaderError> {
+    fn lost_replica(
+        &self,
+        group: GroupId,
+        retries: Deadline,
+    ) -> Result<Option<ReplicaNumber>, LeaderError> {
         let target = self.target(group);
         // `plan` is a dry run that takes the number of the replica to replace. No replica has the number 0, so this
         // first call only finds out which replica the group expects on the node.
-        let mut replacement = target.plan(Some(ReplicaNumber::default()))?;
+        let mut replacement = target.plan(Some(ReplicaNumber::default()), retries)?;
         if let Replacement::Done { replica } = replacement
             && !self
                 .has_replica(group, replica)
                 .map_err(LeaderError::Failed)?
         {
-            replacement = target.plan(Some(replica))?;
+            replacement = target.plan(Some(replica), retries)?;
         }
         Ok(match replacement {
             Replacement::Possible { old, .. } | Replacement::UnderWay { old, .. } => Some(old),

@@ -11,8 +11,9 @@
 //!
 //! Each step can be repeated, so a repeated command continues where the previous run stopped.
 
-use super::change::{fetch_node_info, is_running, reject_stray_copy, require_no_loss};
+use super::change::{PROBE_TIMEOUT, is_running, reject_stray_copy, require_no_loss};
 use super::join::require_compatible_binary;
+use super::newcomer::Newcomer;
 use super::refill::Refill;
 use crate::cluster::changes::{self, ChangeOptions};
 use crate::cluster::node_tables::{fetch_table, refusal_failure};
@@ -23,7 +24,7 @@ use crate::cluster::{
 use crate::terminal::{Console, Globals, Outcome, counted, refused};
 use clap::Args;
 use margay_client::input::Endpoint;
-use margay_client::operator::ask_cluster;
+use margay_client::operator::{ask_cluster, node_info};
 use margay_engine::codes::{Code, Exit, Failure};
 use margay_types::Index;
 use margay_wire::admin::{
@@ -68,6 +69,8 @@ struct Report {
     groups: usize,
     /// The number of the node's groups that still need a new replica.
     left: usize,
+    /// How many of those get it only when their restore goes on.
+    being_restored: usize,
 }
 
 impl Replace {
@@ -77,10 +80,11 @@ impl Replace {
         let map = read_map(globals)?;
         let table = fetch_any_table(globals, &map);
         let full_map = with_lost_nodes(map.clone(), table.as_ref());
-        let new = fetch_node_info(globals, &address)?;
-        let old = self.find_old_node(&full_map, &new)?;
-        self.require_replaceable(&map, old, &new)?;
-        self.reject_moved_node(table.as_ref(), old, &new)?;
+        let newcomer = Newcomer::fetch(globals, &address, table.as_ref())?;
+        let new = newcomer.info();
+        let old = self.find_old_node(&full_map, new)?;
+        self.require_replaceable(&map, old, new)?;
+        self.reject_moved_node(table.as_ref(), old, new)?;
         let mut refill = Refill::plan(globals, &map, old.node, &address)?;
         // A cluster that can list its changes is new enough to drive the refill itself.
         let is_cluster_driven = changes::list(globals).is_ok();
@@ -110,13 +114,15 @@ impl Replace {
             })?;
         }
         if !self.change_options.dry_run {
-            self.hand_over_number(globals, old, &new)?;
+            newcomer.renew_if_copy(console, globals)?;
+            self.hand_over_number(globals, old, new)?;
         }
         let should_wait =
             !(self.change_options.dry_run || is_cluster_driven && self.change_options.no_wait);
-        // If the cluster drives the refill, it never finishes when one of the groups is lost. So wait for the cluster
-        // only if no group has a known failure. Otherwise, `refill.run` below refills the groups that can be refilled.
-        if should_wait && is_cluster_driven && refill.require_no_failures(false).is_ok() {
+        // If the cluster drives the refill, it never finishes while one of the groups has no leader. In that case,
+        // `refill.run` below refills the groups that can be refilled.
+        let can_finish = refill.require_no_failures(false).is_ok() && refill.restoring_count() == 0;
+        if should_wait && is_cluster_driven && can_finish {
             changes::wait(console, globals, &[Cause::Replace(old.node), Cause::Refill])?;
             refill = Refill::plan(globals, &read_map(globals)?, old.node, &address)?;
         }
@@ -131,7 +137,8 @@ impl Replace {
             old_address: old.address.clone(),
             new_address: address.clone(),
             groups: refill.group_count(),
-            left: refill.pending_count(),
+            left: refill.pending_count() + refill.restoring_count(),
+            being_restored: refill.restoring_count(),
         };
         console.result(&report, |report| text(report, self.change_options.dry_run));
         Ok(Exit::Done)
@@ -166,7 +173,7 @@ impl Replace {
             }
             Formation::Member { .. } | Formation::Blank => {}
         }
-        if !is_replaced && is_running(old) {
+        if !is_replaced && runs_as_member(old) {
             return Err(refused::node(node_label(old.node, &old.address))
                 .because("it runs, and has its data")
                 .remedy("stop it for good, if it shall be replaced")
@@ -282,11 +289,20 @@ impl Replace {
                 .because(format!("{old} is not lost: the cluster is connected to it"))
                 .remedy("stop it for good, if it shall be replaced")
                 .remedy("if its host has just failed, repeat this command in some seconds"),
-            NodeReplaced::NoSuchNode | NodeReplaced::InForce(_) | NodeReplaced::Joined => failure
+            NodeReplaced::NoSuchNode
+            | NodeReplaced::InForce(_)
+            | NodeReplaced::Joined
+            | NodeReplaced::Renewed => failure
                 .because("the nodes of the cluster changed meanwhile")
                 .remedy("repeat this command"),
         }
     }
+}
+
+/// Returns whether the node answers at its address. A blank copy of its directory does not count.
+fn runs_as_member(node: &MapNode) -> bool {
+    let info = node_info(&node.address, PROBE_TIMEOUT);
+    info.is_ok_and(|it| it.incarnation == node.incarnation && it.formation != Formation::Blank)
 }
 
 /// Adds to `failure` the reason why the replacement is stuck, if the cluster reports one.
@@ -333,7 +349,11 @@ fn text(report: &Report, dry_run: bool) -> String {
         ..
     } = report;
     let groups = counted(*groups, "group");
-    match left {
+    let restoring = match report.being_restored {
+        0 => String::new(),
+        count => format!("\n{count} of them only when `margay restore` goes on"),
+    };
+    let line = match left {
         0 if !dry_run || old_address == new_address => {
             format!("node {node} is {new_address} now, with replicas of {groups}")
         }
@@ -343,7 +363,8 @@ fn text(report: &Report, dry_run: bool) -> String {
         _ => format!(
             "node {node} would be {new_address} instead of {old_address}, and get new replicas of {left} of {groups}"
         ),
-    }
+    };
+    line + &restoring
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 //! each batch is sent to the cluster as one command. A very long line can make its batch exceed the size limit of a
 //! command, and the push then fails.
 
-use crate::terminal::{ByteFormat, refused};
+use crate::terminal::{ByteFormat, refused, wait_notes};
 use margay_engine::codes::{Code, Failure};
 use margay_engine::limits::COMMAND_BYTES_MAX;
 use margay_resources::queue::BATCH_ITEMS_MAX;
@@ -47,6 +47,7 @@ impl Lines {
     /// Does not wait for further lines, so that a slow pipe does not delay those that have arrived. Returns an empty
     /// batch at the end of the input.
     pub(super) fn next_batch(&mut self) -> Result<Vec<Vec<u8>>, Failure> {
+        let _reading = wait_notes::suspend();
         let mut batch = Vec::from_iter(self.next_line()?);
         while batch.len() < BATCH_ITEMS_MAX && self.input.buffer().contains(&b'\n') {
             batch.extend(self.next_line()?);

@@ -7,7 +7,7 @@
 use super::context::{Context, parse_queue_name};
 use super::lease::Lease;
 use crate::terminal::{
-    ByteFormat, Delivery, Envelope, Outcome, Output, argument_value, json_line, refused,
+    ByteFormat, Delivery, Envelope, Outcome, Output, argument_value, json_line, refused, wait_notes,
 };
 use clap::{Args, value_parser};
 use margay_client::operator::Deadline;
@@ -76,6 +76,7 @@ struct Report<'a> {
 impl Take {
     pub(super) fn execute(&self, context: Context<'_>) -> Outcome {
         let connection = context.connect()?;
+        let _waits_for_items = wait_notes::suspend();
         let to_failure = |error| connection.failure(error);
         let queue = connection.queues.queue(&self.queue);
         let mut taker = match self.dead {

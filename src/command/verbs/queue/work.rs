@@ -21,7 +21,7 @@ use super::context::{Connection, Context, parse_queue_name};
 use super::isolation_lock::IsolationLock;
 use super::job_outcome::{JobOutcome, JobStop, kill};
 use super::lease::{Lease, is_transient};
-use crate::terminal::{Console, Outcome, argument_value};
+use crate::terminal::{Console, Outcome, argument_value, wait_notes};
 use clap::{Args, ValueEnum, value_parser};
 use margay_client::operator::{Deadline, PAUSE};
 use margay_client::sync::{Queue, Taker};
@@ -153,6 +153,7 @@ struct Worker<'a> {
 
 impl Work {
     pub(super) fn execute(&self, context: Context<'_>) -> Outcome {
+        let _waits_for_items = wait_notes::suspend();
         if self.parallel > 1 && self.share.is_none() {
             std::process::exit(super::workers::run(
                 self.parallel,

@@ -9,11 +9,12 @@
 
 use crate::limits::{OVERLOADED_RETRY_MS, WAITING_BOOTSTRAPS_MAX};
 use crate::shard::control::manifest::Manifest;
+use crate::shard::control::{NOT_READY, SystemGroup};
 use crate::shard::parts::{Environment, Requester};
 use crate::shard::replica::ShardContext;
 use crate::storage::Disk;
-use margay_types::ClusterId;
-use margay_wire::admin::{Bootstrap, BootstrapAnswer, Claim, Claimed};
+use margay_types::{ClusterId, Incarnation};
+use margay_wire::admin::{Bootstrap, BootstrapAnswer, Claim, Claimed, NodeReplaced};
 use margay_wire::client::ResponseHead;
 use margay_wire::genesis::Genesis;
 use margay_wire::refusal::Refusal;
@@ -109,6 +110,28 @@ impl BootstrapState {
         Claimed::Yours
     }
 
+    /// Gives a blank node the incarnation `new`. Fails with `NOT_READY` until that is on disk.
+    ///
+    /// A copy of a directory that was blank at the time has the incarnation of the original, which may since have become
+    /// a member. Under that incarnation, the copy could only pass for the member with all its votes forgotten.
+    pub(crate) fn renew<S: Environment>(
+        &self,
+        system: &SystemGroup<'_, S>,
+        manifest: &mut Manifest<S::Disk>,
+        new: Incarnation,
+    ) -> Result<NodeReplaced, Refusal> {
+        if manifest.current().incarnation == new {
+            return Ok(NodeReplaced::Renewed);
+        }
+        if let Some((cluster, name)) =
+            self.conflicting_cluster(system.context, manifest, ClusterId::ZERO)
+        {
+            return Ok(NodeReplaced::OtherCluster { cluster, name });
+        }
+        manifest.try_write(system, |it| it.incarnation = new);
+        Err(NOT_READY)
+    }
+
     /// Returns the current reservation if it has not expired, and is for a cluster other than `cluster`.
     fn other_reservation<S: Environment>(
         &self,
@@ -156,11 +179,14 @@ impl BootstrapState {
                 name: rival.name.clone(),
             });
         }
-        let incarnation = context.facts.incarnation;
+        // A write may be giving this node another incarnation.
+        let (incarnation, is_writing) = (context.facts.incarnation, !manifest.can_write());
         if genesis.member(incarnation).is_none() {
             return Some(BootstrapAnswer::NotMe { incarnation });
         }
-        if self.waiting_requests.len() >= WAITING_BOOTSTRAPS_MAX {
+        if self.waiting_requests.len() >= WAITING_BOOTSTRAPS_MAX
+            || (is_writing && manifest.forming().is_none())
+        {
             context.refuse(
                 to,
                 ResponseHead::default(),

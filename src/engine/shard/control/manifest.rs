@@ -71,6 +71,16 @@ impl<D: Disk> Manifest<D> {
         self.files.is_some()
     }
 
+    /// Returns whether this is shard 0 of a node that once had a replica of group 0.
+    ///
+    /// A founder creates that replica before it becomes a member. A node that joins gets it later, and then copies the
+    /// genesis from it into the manifest. The first formats have no genesis, but they have only founders.
+    pub(crate) fn has_had_system_replica(&self) -> bool {
+        let is_founder = |format| format < node_manifest::format_of(Rules::HEALING);
+        let has_had = |format| is_founder(format) || !self.current.genesis.is_empty();
+        !self.current.cluster.is_zero() && self.format().is_some_and(has_had)
+    }
+
     /// Returns the genesis of the cluster that this node is forming, if any.
     pub(crate) fn forming(&self) -> Option<&Genesis> {
         self.forming.as_ref()
@@ -191,14 +201,15 @@ impl<D: Disk> Manifest<D> {
         self.files = Some(files);
     }
 
-    /// Adopts a manifest that is already on disk, and copies its cluster and node number into `context`. Shard 0 calls
-    /// this after a write, and the other shards when shard 0 sends them the manifest.
+    /// Adopts a manifest that is already on disk, and copies the node's identity into `context`. Shard 0 calls this
+    /// after a write, and the other shards when shard 0 sends them the manifest.
     pub(crate) fn adopt<S: Environment<Disk = D>>(
         &mut self,
         context: &mut ShardContext<S>,
         manifest: NodeManifest,
     ) {
         (context.cluster, context.node) = (manifest.cluster, manifest.node);
+        context.facts.incarnation = manifest.incarnation;
         self.current = manifest;
     }
 

@@ -7,7 +7,7 @@ use crate::shard::turn::shard::Shard;
 use crate::storage::{EntryLookup, Slice, SpaceLevel};
 use margay_machine::{Host, Stopped};
 use margay_raft::Replica;
-use margay_types::{ClusterId, GroupId, Index, NodeId, Rules, Stamp};
+use margay_types::{ClusterId, GroupId, Incarnation, Index, NodeId, Rules, Stamp};
 
 /// A read-only view of a replica and its state machine.
 #[derive(Clone, Copy)]
@@ -85,6 +85,11 @@ impl<S: Environment> Shard<S> {
     pub fn cluster_and_node(&self) -> Option<(ClusterId, NodeId)> {
         let context = &self.context;
         (!context.cluster.is_zero()).then_some((context.cluster, context.node))
+    }
+
+    /// Returns the id of the node's data directory. It can change only while the node belongs to no cluster.
+    pub const fn incarnation(&self) -> Incarnation {
+        self.context.facts.incarnation
     }
 
     /// Returns the cluster's active protocol version, as far as this shard knows.

@@ -225,6 +225,7 @@ fn describe_replace(request: &NodeReplace) -> String {
     match request {
         NodeReplace::Replace { new, .. } => format!("replace node {} by {}", new.node, new.address),
         NodeReplace::Join(it) => format!("become node {} of cluster {}", it.node, it.name),
+        NodeReplace::Renew(it) => format!("become node incarnation {it}"),
     }
 }
 

@@ -263,6 +263,7 @@ impl<S: Environment> Shard<S> {
                 );
             }
             NodeReplace::Join(welcome) => welcome,
+            NodeReplace::Renew(new) => return self.founding.renew(system, &mut self.manifest, new),
         };
         match self
             .nodes

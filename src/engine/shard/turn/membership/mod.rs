@@ -32,6 +32,7 @@ mod lost;
 mod pending;
 mod replica_creation;
 mod restart;
+mod room_report;
 mod sibling_creation;
 mod step_routing;
 pub(crate) mod tombstones;
@@ -54,6 +55,7 @@ pub(crate) use tombstones::Tombstones;
 
 /// A shard's state for creating and removing replicas.
 pub(crate) struct Membership {
+    pub(super) room: room_report::RoomReporter,
     pending: PendingReplicas,
     /// A cache for `lost`: an applied index of group 0, and the groups that had a replica on this node at that index.
     expected_groups: (Index, Rc<[(GroupId, Index)]>),
@@ -73,6 +75,7 @@ impl Membership {
     /// `created_up_to` ask for.
     pub(crate) fn new(created_up_to: Index) -> Self {
         Self {
+            room: room_report::RoomReporter::default(),
             pending: PendingReplicas::starting_after(created_up_to),
             expected_groups: Default::default(),
             unannounced: Vec::new(),
@@ -128,15 +131,15 @@ impl Membership {
 }
 
 impl<S: Environment> Shard<S> {
-    /// Starts the replicas that were found on disk at startup. Logs a notice if this shard should have the replica of
-    /// group 0, but lacks it.
+    /// Starts the replicas that were found on disk at startup. Logs a notice if this shard has lost the replica of
+    /// group 0.
     pub(crate) fn restart_replicas(&mut self, found: Vec<RecoveredReplica>) {
         for replica in found {
             self.add_recovered(replica);
         }
         let has_system =
             self.groups.contains_key(&GroupId::SYSTEM) || self.repairs.is_damaged(GroupId::SYSTEM);
-        if self.manifest.can_write() && self.cluster_and_node().is_some() && !has_system {
+        if self.manifest.has_had_system_replica() && !has_system {
             self.context.notices.push(Notice::of_lost_group_0());
         }
     }

@@ -300,10 +300,9 @@ fn a_full_disk_is_emptied_by_acknowledging() {
     assert_eq!(taker.drain(pushed), pushed..pushed + 128);
 }
 
-#[test]
-fn growth_skips_a_node_on_which_the_group_does_not_fit_until_it_has_room() {
-    take_turn_alone();
-    let mut cluster = Cluster::blank(1);
+/// Returns one node with the keyspaces `large`, which has 90 MB, and `small`.
+fn one_node_with_two_keyspaces() -> Cluster {
+    let cluster = Cluster::blank(1);
     cluster.succeeds(&[
         "bootstrap",
         "--name",
@@ -316,7 +315,7 @@ fn growth_skips_a_node_on_which_the_group_does_not_fit_until_it_has_room() {
         cluster.directory().join("value"),
     );
     let value = Vec::from_iter((0..125_000).flat_map(|_| random.next_number().to_le_bytes()));
-    fs::write(&file, value).unwrap();
+    fs::write(&file, value).expect("it is ours");
     for name in ["large", "small"] {
         cluster.succeeds(&["keyspace", "create", name, "--machine", "map"]);
     }
@@ -330,6 +329,13 @@ fn growth_skips_a_node_on_which_the_group_does_not_fit_until_it_has_room() {
             text(&file),
         ]);
     }
+    cluster
+}
+
+#[test]
+fn growth_skips_a_node_on_which_the_group_does_not_fit_until_it_has_room() {
+    take_turn_alone();
+    let mut cluster = one_node_with_two_keyspaces();
     for name in ["second", "third"] {
         let mut new = cluster.stranger(name);
         if SmallDisk::under(&mut new).is_none() {

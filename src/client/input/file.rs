@@ -1,5 +1,5 @@
-//! Reads a file that a user has named, up to a limit. A wrong path may lead to a disk image or to `/dev/zero`, which must
-//! not fill the memory.
+//! Reads a file that a user has named, up to a limit. A wrong path may lead to a disk image or to `/dev/zero`, which
+//! must not fill the memory.
 
 use std::fs::File;
 use std::io::{self, ErrorKind, Read};

@@ -122,7 +122,8 @@ impl ReplaceTarget<'_> {
         }
     }
 
-    /// Sends the request to the leader. Retries until `retries` ends after two kinds of refusal, which may be temporary:
+    /// Sends the request to the leader. Retries until `retries` ends after two kinds of refusal, which may be
+    /// temporary:
     ///
     /// * Another membership change is in progress.
     /// * Too few voters are up to date. This is not retried if the group needs all its members for a quorum.

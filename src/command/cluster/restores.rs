@@ -35,8 +35,8 @@ pub(crate) struct LeaderlessGroups {
 }
 
 impl LeaderlessGroups {
-    /// Asks the nodes which of `groups` have no leader. Waits until `deadline` for those that may be electing one. Finds
-    /// none if the nodes do not answer.
+    /// Asks the nodes which of `groups` have no leader. Waits until `deadline` for those that may be electing one.
+    /// Finds none if the nodes do not answer.
     pub(crate) fn among(groups: &BTreeSet<GroupId>, globals: &Globals, deadline: Deadline) -> Self {
         let ask = || {
             let timeout = Deadline::after(globals.timeout().min(SNAPSHOT_TIMEOUT));

@@ -19,8 +19,9 @@ use margay_engine::storage::node_manifest::NodeManifest;
 use margay_types::{ClusterId, Incarnation, NodeId};
 use margay_wire::admin::{KeptNodes, NodeEnd, NodeRow, NodeTable};
 use margay_wire::genesis::{Genesis, NODES_MAX};
+use rustix::rand::{GetRandomFlags, getrandom};
 use std::collections::BTreeSet;
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::path::Path;
 
 /// Encodes the manifest of a blank node, which contains only its incarnation. The same bytes go into both copies of the
@@ -205,4 +206,19 @@ fn manifest_failure(directory: &Path, error: ManifestError) -> Failure {
                 "leave this node down and check the others, which have its data: margay status",
             ),
     }
+}
+
+/// Generates a random incarnation, which is unique to one directory.
+///
+/// # Errors
+/// Fails if the kernel returns no random bytes.
+pub(crate) fn random_incarnation() -> io::Result<Incarnation> {
+    let mut bytes = [0; 16];
+    let count = getrandom(&mut bytes[..], GetRandomFlags::empty())?;
+    assert_eq!(
+        count,
+        bytes.len(),
+        "the kernel gives 16 random bytes at once"
+    );
+    Ok(Incarnation::new(bytes))
 }

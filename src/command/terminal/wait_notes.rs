@@ -3,7 +3,6 @@
 //! A subcommand can wait in many places, for as long as `--timeout` allows. An operator who sees nothing cannot tell
 //! that from a hang, and may interrupt a repair. So one thread watches the output, instead of each place timing itself.
 
-use super::text::text_for;
 use nix::sys::signal::{SigSet, SigmaskHow};
 use std::io::{IsTerminal, Write, stderr};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -53,9 +52,9 @@ impl Drop for Suspension {
     }
 }
 
-/// Sets the text with which the following notes end.
+/// Sets the text with which the following notes end. It may come from a node, so its control characters become spaces.
 pub(crate) fn set_subject(text: &str) {
-    silence().subject = format!(": {text}");
+    silence().subject = format!(": {text}").replace(char::is_control, " ");
 }
 
 pub(super) fn clear_subject() {
@@ -90,6 +89,6 @@ fn watch() {
         } else {
             ""
         };
-        let _ = writeln!(stderr(), "{clear}{}", text_for(&stderr(), &text));
+        let _ = writeln!(stderr(), "{clear}{text}");
     }
 }

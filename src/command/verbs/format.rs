@@ -14,7 +14,6 @@ use margay_engine::codes::{Exit, Failure};
 use margay_node::runtime::DirectoryLock;
 use margay_node::runtime::host::copy_on_write;
 use margay_types::Incarnation;
-use rustix::rand::{GetRandomFlags, getrandom};
 use serde::Serialize;
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -47,7 +46,7 @@ impl Format {
         if changed {
             format(
                 &directory,
-                random_incarnation().map_err(|error| io_failure(&directory, &error))?,
+                identity::random_incarnation().map_err(|error| io_failure(&directory, &error))?,
             )?;
         }
         let incarnation = identity::read(&directory)?.incarnation;
@@ -91,21 +90,6 @@ pub(super) fn format(directory: &Path, incarnation: Incarnation) -> Result<(), F
     File::open(directory)
         .and_then(|folder| folder.sync_all())
         .map_err(|error| io_failure(directory, &error))
-}
-
-/// Generates a random incarnation, which is unique to one directory.
-///
-/// # Errors
-/// Fails if the kernel returns no random bytes.
-pub(super) fn random_incarnation() -> io::Result<Incarnation> {
-    let mut bytes = [0; 16];
-    let count = getrandom(&mut bytes[..], GetRandomFlags::empty())?;
-    assert_eq!(
-        count,
-        bytes.len(),
-        "the kernel gives 16 random bytes at once"
-    );
-    Ok(Incarnation::new(bytes))
 }
 
 fn write_durable(path: &Path, bytes: &[u8]) -> io::Result<()> {

@@ -85,7 +85,8 @@ pub enum StorageError {
         /// Why the record cannot be used.
         cause: RecordError,
     },
-    /// The device cannot read a part of a segment. It counts as damaged, unless the read was cancelled or lacked memory.
+    /// The device cannot read a part of a segment. It counts as damaged, unless the read was cancelled or lacked
+    /// memory.
     #[error("cannot read segment {segment} at offset {offset_bytes}: {cause}")]
     Unreadable {
         /// Number of the segment.

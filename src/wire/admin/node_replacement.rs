@@ -27,8 +27,8 @@ pub enum NodeReplace {
     },
     /// Asks the new node, which belongs to no cluster yet, to join the cluster.
     Join(Welcome),
-    /// Asks a node that belongs to no cluster to give its data directory this new id. That is needed if the directory is
-    /// a copy of one that the cluster knows.
+    /// Asks a node that belongs to no cluster to give its data directory this new id. That is needed if the directory
+    /// is a copy of one that the cluster knows.
     Renew(Incarnation),
 }
 

@@ -270,12 +270,6 @@ fn a_backup_goes_through_a_pipe_and_a_broken_one_is_told() {
     );
     says("tar cz unpacked | margay backup verify -", 0, "2 keyspaces");
     says("margay backup verify saved.tar", 0, "2 keyspaces");
-    says(
-        "cp -r unpacked noted; (cd noted; sha256sum * >SHA256SUMS; touch .DS_Store ._manifest.json; mkdir notes; \
-         echo a >notes/b); tar -c noted | margay backup verify -",
-        0,
-        "2 keyspaces",
-    );
     for (line, words) in [
         ("cp -r unpacked two; tar -c two unpacked", "several folders"),
         ("cat saved.tar saved.tar", "more follows the end"),
@@ -312,4 +306,16 @@ fn a_backup_goes_through_a_pipe_and_a_broken_one_is_told() {
         !cluster.succeeds(&["keyspace", "list"]).contains("cut")
             && !cluster.directory().join("-").exists()
     );
+}
+
+#[test]
+fn other_files_in_an_archive_are_skipped() {
+    let (cluster, _) = cluster();
+    let notes =
+        "sha256sum * >SHA256SUMS; touch .DS_Store ._manifest.json; mkdir notes; echo a >notes/b";
+    let line = format!(
+        "mkdir tmp; margay backup create --to b; (cd b; {notes}); tar -c b | margay backup verify -"
+    );
+    let (exit, said) = shell(&cluster, &line);
+    assert!(exit == 0 && said.contains("SHA256SUMS"), "{exit} {said}");
 }

@@ -286,8 +286,8 @@ impl RestoreJob {
         }
     }
 
-    /// Gives a keyspace that has just been restored the passive replicas that it had in the backup. The cluster fills them
-    /// in the background. A failure, such as too few nodes, only causes a warning, as in `request_growth`.
+    /// Gives a keyspace that has just been restored the passive replicas that it had in the backup. The cluster fills
+    /// them in the background. A failure, such as too few nodes, only causes a warning, as in `request_growth`.
     pub(super) fn request_passive(
         &self,
         console: &Console,

@@ -174,8 +174,8 @@ impl NodeConnections {
         members
     }
 
-    /// Returns the numbers of voters and of passive members of a group. The map does not tell them apart, so a member is
-    /// asked. Learners are not in the map, and do not count.
+    /// Returns the numbers of voters and of passive members of a group. The map does not tell them apart, so a member
+    /// is asked. Learners are not in the map, and do not count.
     pub(super) fn member_counts(&self, group: GroupId) -> (usize, usize) {
         let (members, deadline) = (self.members(group), self.globals.deadline());
         let request = StatusRequest {

@@ -13,8 +13,9 @@
 //!
 //! `dev` refuses a folder that has files but no `dev.json`, because that folder belongs to something else.
 
-use super::super::format::{format, random_incarnation};
+use super::super::format::format;
 use crate::local::data_directory::{io_failure, require_empty, require_formatted};
+use crate::local::identity::random_incarnation;
 use crate::local::{identity, runtime_failure};
 use crate::terminal::counted;
 use margay_client::input::{TEXT_BYTES_MAX, read_file};

@@ -6,8 +6,8 @@
 
 use super::change::fetch_node_info;
 use crate::cluster::{AddressSource, operator_failure};
+use crate::local::identity::random_incarnation;
 use crate::terminal::{Console, Globals, refused};
-use crate::verbs::format::random_incarnation;
 use margay_client::operator::ask_cluster;
 use margay_engine::codes::{Code, Failure};
 use margay_wire::Refusal;

@@ -88,7 +88,7 @@ impl Founding {
         }
         format::format(
             data,
-            format::random_incarnation().map_err(|it| io_failure(data, &it))?,
+            identity::random_incarnation().map_err(|it| io_failure(data, &it))?,
         )?;
         tracing::info!(
             "formatted {}, as `cluster.found_until` permits",

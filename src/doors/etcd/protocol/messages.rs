@@ -11,8 +11,8 @@ use prost::{DecodeError, Message};
 use serde_json::{Map, Value};
 
 /// Declares protobuf messages and their JSON conversion. A field is declared as `tag name as "jsonName": Type =
-/// (protobuf encoding) [ENUM_VALUES];`. The JSON name and the enum values are optional. `one_of[TAGS]` after the name of
-/// a message lists the fields that are alternatives.
+/// (protobuf encoding) [ENUM_VALUES];`. The JSON name and the enum values are optional. `one_of[TAGS]` after the name
+/// of a message lists the fields that are alternatives.
 ///
 /// In the expansion, `[$($json,)? stringify!($field)][0]` selects the JSON name if there is one, and otherwise the name
 /// of the field.

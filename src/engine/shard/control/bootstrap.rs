@@ -112,8 +112,8 @@ impl BootstrapState {
 
     /// Gives a blank node the incarnation `new`. Fails with `NOT_READY` until that is on disk.
     ///
-    /// A copy of a directory that was blank at the time has the incarnation of the original, which may since have become
-    /// a member. Under that incarnation, the copy could only pass for the member with all its votes forgotten.
+    /// A copy of a directory that was blank at the time has the incarnation of the original, which may since have
+    /// become a member. Under that incarnation, the copy could only pass for the member with all its votes forgotten.
     pub(crate) fn renew<S: Environment>(
         &self,
         system: &SystemGroup<'_, S>,

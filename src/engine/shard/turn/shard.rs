@@ -210,7 +210,7 @@ impl<S: Environment> Shard<S> {
     /// Passes the result of a cold task to the component that started the task.
     fn on_cold_result(&mut self, done: ColdResult<S::Disk>) {
         let (groups, context, builds) = (&mut self.groups, &mut self.context, &mut self.builds);
-        let (repairs, room) = (&mut self.repairs, &mut self.membership.room);
+        let (repairs, members) = (&mut self.repairs, &mut self.membership);
         match done {
             ColdResult::Loaded {
                 group,
@@ -267,7 +267,7 @@ impl<S: Environment> Shard<S> {
                 self.stop.advance(groups, context, repairs);
             }
             ColdResult::DiskSpace(to, bytes) => self.answer_usage(to, bytes),
-            ColdResult::RoomMeasured(to, bytes) => room.on_measured(groups, context, to, bytes),
+            ColdResult::RoomMeasured(to, bytes) => members.report_room(groups, context, to, bytes),
             ColdResult::FreeBytes(bytes) => self.health.on_free_bytes(&mut context.log, bytes),
             ColdResult::CatchUpsDue => catch_up::on_catch_ups_due(groups, context),
             ColdResult::WriteDue => {}

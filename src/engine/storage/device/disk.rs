@@ -130,7 +130,8 @@ pub trait Disk: Clone + 'static {
         None
     }
 
-    /// Like [`Self::memory`], but for the jobs of [`Self::spawn_blocking`]. It measures anew, which takes a system call.
+    /// Like [`Self::memory`], but for the jobs of [`Self::spawn_blocking`]. It measures anew, which takes a system
+    /// call.
     fn measure_memory() -> Option<MemoryUse> {
         None
     }

@@ -48,8 +48,8 @@ static LIMIT_BYTES: AtomicU64 = AtomicU64::new(0);
 /// The estimated usage minus the allocator's count, as of the last sample. `usage` adds it to the current count.
 static CORRECTION_BYTES: AtomicI64 = AtomicI64::new(0);
 
-/// The result of `least_used_bytes` in the last sample. Freeing much memory lowers the allocator's count at once, but the
-/// resident size only later.
+/// The result of `least_used_bytes` in the last sample. Freeing much memory lowers the allocator's count at once, but
+/// the resident size only later.
 static LEAST_USED_BYTES: AtomicU64 = AtomicU64::new(0);
 static SHARD_COUNT: AtomicU64 = AtomicU64::new(0);
 

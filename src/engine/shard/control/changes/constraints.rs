@@ -113,7 +113,7 @@ impl PlacementDriver {
 
     /// Returns whether the room of the nodes is known well enough to place new replicas. If not, asks for a survey.
     pub(super) fn knows_room<S: Environment>(&mut self, context: &ShardContext<S>) -> bool {
-        context.rules() < Rules::ROOM || self.survey.is_recent_or_request(context.alarms.tick())
+        context.rules() < Rules::ROOM || self.survey.require_recent(context.alarms.tick())
     }
 
     /// Returns `constrained_layout` with the room of the nodes, as far as it is known.

@@ -286,7 +286,8 @@ impl PlacementDriver {
         offers: &Offers,
         order: &Order,
     ) -> Answer<Edits> {
-        // A rebalance leaves out the moves that do not fit. For the other orders, the operator's command checks the room.
+        // A rebalance leaves out the moves that do not fit. For the other orders, the operator's command checks the
+        // room.
         let mut layout = match order == &Order::Rebalance {
             true if !self.knows_room(system.context) => return Err(NOT_READY),
             true => self.layout_with_room(system.context, offers),

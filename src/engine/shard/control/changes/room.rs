@@ -40,8 +40,8 @@ impl Resource {
 /// A replica, and the resource that its node has lacked for it.
 pub(super) type Misfit = (GroupId, NodeId, Resource);
 
-/// The free room of the nodes, and the sizes of the groups. A node that has not reported has unlimited room, and a group
-/// that nobody has reported needs none.
+/// The free room of the nodes, and the sizes of the groups. A node that has not reported has unlimited room, and a
+/// group that nobody has reported needs none.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Room {
     free_bytes: BTreeMap<(NodeId, Resource), u64>,

@@ -80,7 +80,7 @@ impl RoomSurvey {
     }
 
     /// Returns whether a recent survey has ended. If not, asks for one.
-    pub(super) fn is_recent_or_request(&mut self, tick: u64) -> bool {
+    pub(super) fn require_recent(&mut self, tick: u64) -> bool {
         let is_recent = self.began_tick.is_some_and(|it| tick < it + RECENT_TICKS);
         self.is_wanted |= !is_recent;
         is_recent && self.awaited.is_none()

@@ -19,7 +19,7 @@ fn mib(count: u64) -> Footprint {
 /// Makes a survey at `tick`, in which node `n` has `free_mib[n - 1]`, and node 1 has all groups, of 100 MiB each.
 fn ask(survey: &mut RoomSurvey, sample: &Sample, free_mib: &[u64], tick: u64) {
     let mirror = sample.mirror_and_layout().0;
-    assert!(!survey.is_recent_or_request(tick));
+    assert!(!survey.require_recent(tick));
     for (node, free) in (survey
         .begin_if_due(&mirror, sample.rows.iter(), tick)
         .into_iter())
@@ -34,7 +34,7 @@ fn ask(survey: &mut RoomSurvey, sample: &Sample, free_mib: &[u64], tick: u64) {
         assert!(!survey.end_if_due(tick));
         survey.on_report(node, report);
     }
-    assert!(survey.end_if_due(tick) && survey.is_recent_or_request(tick));
+    assert!(survey.end_if_due(tick) && survey.require_recent(tick));
 }
 
 /// Plans as the driver does, and returns the text of the first stuck change before that.

@@ -41,11 +41,11 @@ use crate::shard::control::SystemGroup;
 use crate::shard::control::recovery::system_history::SystemHistory;
 use crate::shard::parts::{Environment, Notice};
 use crate::shard::repair::Repairs;
-use crate::shard::replica::Groups;
+use crate::shard::replica::{Groups, ShardContext};
 use crate::shard::stored::recovery::RecoveredReplica;
 use crate::shard::turn::shard::Shard;
 use crate::storage::Sequence;
-use margay_types::{GroupId, Index};
+use margay_types::{GroupId, Index, NodeId};
 use pending::PendingReplicas;
 use std::rc::Rc;
 
@@ -55,7 +55,7 @@ pub(crate) use tombstones::Tombstones;
 
 /// A shard's state for creating and removing replicas.
 pub(crate) struct Membership {
-    pub(super) room: room_report::RoomReporter,
+    room: room_report::RoomReporter,
     pending: PendingReplicas,
     /// A cache for `lost`: an applied index of group 0, and the groups that had a replica on this node at that index.
     expected_groups: (Index, Rc<[(GroupId, Index)]>),
@@ -83,6 +83,17 @@ impl Membership {
             unreported_deletions: 0,
             history_conflict: None,
         }
+    }
+
+    /// Sends this shard's room to the node `to`, now that `disk_bytes` are known to be free.
+    pub(crate) fn report_room<S: Environment>(
+        &mut self,
+        groups: &Groups,
+        context: &mut ShardContext<S>,
+        to: NodeId,
+        disk_bytes: u64,
+    ) {
+        self.room.on_measured(groups, context, to, disk_bytes);
     }
 
     /// Records that this node has joined a cluster. Entries of group 0 up to `created_up_to` create no replicas on it.

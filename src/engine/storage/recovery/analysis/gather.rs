@@ -67,7 +67,7 @@ pub(crate) async fn scan_segments<D: Disk>(
     let mut window = ReadWindow::new(disk, log_dir, manifest).with_read_ahead();
     for entry in &manifest.segments {
         window.open(entry.name.number).await;
-        let has_full_size = window.has_full_size().await;
+        let has_full_size = window.check_full_size().await;
         let (header, looks_like_spare) = read_header(&mut window, entry.name).await?;
         let mut batches = Vec::new();
         let on_batch = |batch: FoundBatch, records| {

@@ -105,7 +105,7 @@ impl<'a, D: Disk> ReadWindow<'a, D> {
     }
 
     /// Returns whether the file of the current segment could be opened, and has at least the size of a segment.
-    pub(crate) async fn has_full_size(&mut self) -> bool {
+    pub(crate) async fn check_full_size(&mut self) -> bool {
         let Some(file) = &self.file else { return false };
         match self.disk.size_bytes(file).await {
             Ok(size) => size >= self.manifest.segment_bytes,

@@ -370,7 +370,7 @@ pub const ACCEPTED_PER_REFUSAL: u64 = 4;
 /// Retry delay after a `NoSpace` refusal, which means that disks or memory are full.
 pub const NO_SPACE_RETRY_MS: u32 = 500;
 /// `margay node stop-check` still treats a shard's log or memory as full for this long after space has become free.
-/// The node's text log waits as long before it says that a shard's log has space again.
+/// The node's text log waits as long before it says that a log or the memory has space again.
 /// Test: `a_log_that_has_room_again_counts_as_full_for_a_while`.
 pub const RECENTLY_FULL_NS: u64 = 10_000_000_000;
 

@@ -202,3 +202,92 @@ fn a_restore_gives_back_the_passive_replicas() {
         (counts == (4, 1)).then_some(()).ok_or(shown)
     });
 }
+
+/// Starts a blank node whose memory is limited to 200 MiB, and returns its address.
+fn add_small_node(cluster: &mut Cluster, name: &str) -> String {
+    let mut new = cluster.stranger(name);
+    new.start_through(
+        ["env", "MARGAY_MEMORY_LIMIT=200MiB"]
+            .map(str::to_owned)
+            .into(),
+    );
+    new.start();
+    cluster.nodes.push(new);
+    cluster.nodes[cluster.nodes.len() - 1].address()
+}
+
+/// Creates the keyspace `large` with 170 MB.
+fn create_large(cluster: &Cluster, groups: &str) {
+    let file = cluster.directory().join("value");
+    std::fs::write(&file, vec![7; 1_000_000]).expect("it is ours");
+    cluster.succeeds(&[
+        "keyspace",
+        "create",
+        "large",
+        "--machine",
+        "map",
+        "--groups",
+        groups,
+        "--spread",
+    ]);
+    for key in 0..170 {
+        cluster.succeeds(&[
+            "kv",
+            "put",
+            "large",
+            &key.to_string(),
+            "--file",
+            text(&file),
+        ]);
+    }
+}
+
+fn await_in_health(cluster: &Cluster, words: &str) {
+    eventually(words, || {
+        let said = String::from_utf8_lossy(&cluster.operator(&["health"]).stdout).into_owned();
+        said.contains(words).then_some(()).ok_or(said)
+    });
+}
+
+#[test]
+fn many_groups_grow_only_as_far_as_the_new_nodes_never_fill_up() {
+    let mut cluster = formed(1);
+    create_large(&cluster, "16");
+    for name in ["second", "third"] {
+        let address = add_small_node(&mut cluster, name);
+        cluster.operator(&["node", "join", &address]);
+    }
+    await_in_health(&cluster, "has no room for a replica");
+    eventually("the first groups have grown", || {
+        let count = replica_count(&cluster, "large");
+        (count == 3).then_some(()).ok_or(count)
+    });
+    for node in &cluster.nodes {
+        assert!(
+            !node.log().contains("M255") && !node.log().contains("M256"),
+            "{}",
+            node.log()
+        );
+    }
+}
+
+#[test]
+fn a_replacement_that_lacks_memory_is_told_so() {
+    let mut cluster = formed(3);
+    create_large(&cluster, "1");
+    // The new replica then gets a checkpoint instead of the log.
+    cluster.succeeds(&[
+        "backup",
+        "create",
+        "--to",
+        text(&cluster.directory().join("backup")),
+    ]);
+    cluster.nodes.pop().expect("there are three").kill();
+    let address = add_small_node(&mut cluster, "small");
+    eventually("the loss is noticed", || {
+        let output = cluster.operator(&["node", "replace", "3", &address, "--no-wait"]);
+        output.status.success().then_some(()).ok_or(output)
+    });
+    await_in_health(&cluster, "node 3 lacks the memory for its new replica");
+    cluster.succeeds(&["kv", "put", "large", "a", "b"]);
+}

@@ -360,13 +360,14 @@ impl ChangeJob {
         }
         let is_this_change = |it: &Change| it.cause == self.cause;
         let mut state = "planned";
+        let mut begun = Vec::new();
         if !options.dry_run {
-            self.send(console, globals, Intent::Begin, options)?;
+            begun = self.send(console, globals, Intent::Begin, options)?;
             state = "begun";
         }
         if !options.dry_run && !options.no_wait {
             wait(console, globals, std::slice::from_ref(&self.cause))?;
-            self.require_not_cancelled(globals)?;
+            self.require_not_cancelled(globals, &begun)?;
             state = "done";
         } else if moves.is_empty() && (leader_changes.is_empty() || !options.dry_run) {
             let is_begun = list(globals)?.iter().any(is_this_change);
@@ -413,10 +414,19 @@ impl ChangeJob {
 
     /// Fails if the change has ended without being completed. A cancelled change disappears from the list of changes
     /// just like a completed one. To tell them apart, this plans the order again: after a completed change, no moves
-    /// remain. `Order::Rebalance` is not checked.
-    fn require_not_cancelled(&self, globals: &Globals) -> Result<(), Failure> {
-        let request = ChangeRequest::new(self.order.clone(), Intent::Plan);
-        if self.order == Order::Rebalance || ask(globals, &request)? == Ok(Vec::new()) {
+    /// remain. A new plan of `Order::Rebalance` may have further moves, so its moves `begun` are looked up in the map.
+    fn require_not_cancelled(&self, globals: &Globals, begun: &[Move]) -> Result<(), Failure> {
+        let is_complete = if self.order == Order::Rebalance {
+            let map = read_map(globals)?;
+            begun.iter().all(|it| {
+                let group = map.group(it.group);
+                group.is_none_or(|group| it.after.nodes().all(|node| group.members.contains(&node)))
+            })
+        } else {
+            let request = ChangeRequest::new(self.order.clone(), Intent::Plan);
+            ask(globals, &request)? == Ok(Vec::new())
+        };
+        if is_complete {
             return Ok(());
         }
         Err(refused::about("change", &self.cause)

@@ -222,7 +222,9 @@ pub struct RoomReport {
     pub shard: ShardId,
     /// How much more the shard can use before it refuses commands.
     pub free: Footprint,
-    /// The groups whose whole state the shard has, each with what a further replica would need.
+    /// The part of `free` that new replicas may take. The rest is a margin for the work of the node.
+    pub offered: Footprint,
+    /// The groups that run on the shard, each with its size there. A new replica may still be catching up.
     pub replicas: Vec<(GroupId, Footprint)>,
     /// The groups whose state has not fitted into the node's memory.
     pub unloaded: Vec<GroupId>,

@@ -439,6 +439,11 @@ impl<D: Disk> Log<D> {
         self.pool.bytes() as u64
     }
 
+    /// Returns how much more memory the cache will take when the log is written to.
+    pub(crate) fn unused_cache_bytes(&self) -> u64 {
+        (self.options.cached_bytes_max as u64).saturating_sub(self.memory_bytes())
+    }
+
     /// Evicts durable batches until the cache is within `1 / SHRUNK_CACHE_DIVISOR` of its usual limit, and returns the
     /// free memory to the allocator. The cache grows again with later writes.
     pub(crate) fn shrink_cache(&mut self) {

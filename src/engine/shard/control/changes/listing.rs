@@ -222,9 +222,20 @@ fn obstacle(
     if !mirror.is_confirmed(placement) {
         return None;
     }
+    // A replica that takes the place of a lost one on the same node cannot be withdrawn, so it waits for room.
+    let lacks_room = |node| {
+        let resource = layout
+            .room()
+            .exhausted_resource(placement.group, node)?
+            .name();
+        Some(Obstacle::Held(format!(
+            "node {node} lacks the {resource} for its new replica"
+        )))
+    };
     let obstacle = step_obstacle(layout, placement);
     obstacle
         .filter(|it| !matches!(it, Obstacle::Down(node) if is_gone(layout, *node)))
+        .or_else(|| placement.wanted.renewed().find_map(lacks_room))
         .or_else(|| {
             let lacks_node = if let Cause::Leave(node) | Cause::Remove(node) = cause {
                 group_members(placement, layout).has(*node)

@@ -44,10 +44,15 @@ pub(super) type Misfit = (GroupId, NodeId, Resource);
 /// group that nobody has reported needs none.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Room {
+    /// What each node offers to new replicas.
     free_bytes: BTreeMap<(NodeId, Resource), u64>,
+    /// The nodes that refuse commands, each with the resource that it lacks.
+    full: BTreeSet<(NodeId, Resource)>,
+    /// The replicas whose state has not fitted into memory.
+    unloaded: BTreeSet<(GroupId, NodeId)>,
     size_bytes: BTreeMap<(GroupId, Resource), u64>,
-    /// The replicas that have their whole state, and so need no more room.
-    complete: BTreeSet<(GroupId, NodeId)>,
+    /// The room that each replica has taken already. One that replays its group's log takes it bit by bit.
+    held: BTreeMap<(GroupId, NodeId), Footprint>,
     /// How often each replica was withdrawn.
     withdrawals: BTreeMap<Misfit, u32>,
 }
@@ -62,11 +67,16 @@ impl Room {
             ..Self::default()
         };
         for (node, report) in reports {
-            room.complete
-                .extend(report.replicas.iter().map(|it| (it.0, node)));
+            room.held
+                .extend(report.replicas.iter().map(|it| ((it.0, node), it.1)));
+            room.unloaded
+                .extend(report.unloaded.iter().map(|it| (*it, node)));
             for resource in Resource::ALL {
+                if resource.bytes_of(report.free) == 0 {
+                    room.full.insert((node, resource));
+                }
                 let free = room.free_bytes.entry((node, resource)).or_insert(u64::MAX);
-                *free = resource.bytes_of(report.free).min(*free);
+                *free = resource.bytes_of(report.offered).min(*free);
                 for (group, footprint) in &report.replicas {
                     let size = room.size_bytes.entry((*group, resource)).or_default();
                     *size = resource.bytes_of(*footprint).max(*size);
@@ -82,12 +92,13 @@ impl Room {
 
     fn needed_bytes(&self, group: GroupId, node: NodeId, resource: Resource) -> u64 {
         let size_bytes = self.size_bytes(group, resource);
-        match self.withdrawals.get(&(group, node, resource)) {
-            _ if self.complete.contains(&(group, node)) => 0,
+        let whole_bytes = match self.withdrawals.get(&(group, node, resource)) {
             None => size_bytes,
             Some(count) => (size_bytes.max(NEGLIGIBLE_BYTES))
                 .saturating_mul(UNDERESTIMATE_FACTOR.saturating_pow(*count)),
-        }
+        };
+        let held = self.held.get(&(group, node)).copied().unwrap_or_default();
+        whole_bytes.saturating_sub(resource.bytes_of(held))
     }
 
     /// Returns the resource that `node` lacks for a replica of `group`, with the bytes needed and the bytes free.
@@ -97,6 +108,16 @@ impl Room {
             let needed_bytes = self.needed_bytes(group, node, resource);
             (needed_bytes > free_bytes).then_some((resource, needed_bytes, free_bytes))
         })
+    }
+
+    /// Returns the resource for lack of which `node` cannot complete its replica of `group`.
+    pub(super) fn exhausted_resource(&self, group: GroupId, node: NodeId) -> Option<Resource> {
+        let is_exhausted = |it: &Resource| self.full.contains(&(node, *it));
+        let unloaded = self
+            .unloaded
+            .contains(&(group, node))
+            .then_some(Resource::Memory);
+        unloaded.or_else(|| Resource::ALL.into_iter().find(is_exhausted))
     }
 
     /// Sets aside the room for a new replica of `group` on `node`.
@@ -117,7 +138,7 @@ impl Room {
         groups: impl Iterator<Item = GroupId>,
     ) -> Option<GroupId> {
         let (size_bytes, group) = groups.map(|it| (self.size_bytes(it, resource), it)).max()?;
-        let is_full = self.free_bytes.get(&(node, resource)) == Some(&0);
+        let is_full = self.full.contains(&(node, resource));
         (is_full && size_bytes >= NEGLIGIBLE_BYTES).then_some(group)
     }
 }

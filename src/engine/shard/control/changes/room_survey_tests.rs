@@ -28,6 +28,7 @@ fn ask(survey: &mut RoomSurvey, sample: &Sample, free_mib: &[u64], tick: u64) {
         let held = mirror.user_groups().filter(|_| node.number() == 1);
         let report = RoomReport {
             free: mib(*free),
+            offered: mib(*free),
             replicas: held.map(|it| (it.group, mib(100))).collect(),
             ..RoomReport::default()
         };
@@ -151,4 +152,25 @@ fn a_withdrawn_substitute_gives_its_place_back_to_the_dead_voter() {
     sample.plan();
     let wanted = without_new_replica(&sample.placements[1], NodeId::new(4));
     assert_eq!(wanted.members, members(&[1, 2, 3], &[]));
+}
+
+#[test]
+fn a_replica_that_has_only_begun_to_replay_still_needs_the_rest_of_its_room() {
+    let (source, new, other) = (NodeId::new(1), NodeId::new(2), GroupId::new(2));
+    let report = |replicas| RoomReport {
+        free: mib(150),
+        offered: mib(150),
+        replicas,
+        ..RoomReport::default()
+    };
+    let reports = [
+        report(vec![(GROUP, mib(100)), (other, mib(100))]),
+        report(vec![(GROUP, mib(10))]),
+    ];
+    let mut room = Room::new([source, new].into_iter().zip(&reports), BTreeMap::new());
+    room.reserve(GROUP, new);
+    assert_eq!(
+        room.shortage(other, new),
+        Some((Resource::Memory, 100 << 20, 60 << 20))
+    );
 }

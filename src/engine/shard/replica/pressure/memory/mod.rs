@@ -17,6 +17,7 @@
 //! delete keyspaces.
 
 mod allowances;
+mod reported_mark;
 mod reserve;
 mod unloading;
 
@@ -50,6 +51,7 @@ const LARGE_STATE_DIVISOR: u64 = 20;
 #[derive(Debug)]
 pub(crate) struct MemoryMonitor {
     mark: MemoryMark,
+    reported: reported_mark::ReportedMark,
     in_flight_bytes_max: usize,
     usage: Option<MemoryUse>,
     /// The earliest tick at which the next state may be dropped. `None` unless memory is exhausted.
@@ -68,6 +70,7 @@ impl Default for MemoryMonitor {
     fn default() -> Self {
         Self {
             mark: MemoryMark::Free,
+            reported: reported_mark::ReportedMark::FREE,
             in_flight_bytes_max: PROPOSAL_BYTES_MAX,
             usage: None,
             unload_tick: None,
@@ -260,16 +263,16 @@ impl MemoryMonitor {
         )
     }
 
-    /// Records a new measurement, and returns whether the mark has changed.
-    fn measure(&mut self, usage: MemoryUse) -> bool {
-        let mark = marks::next_mark(self.mark, usage, self.reserve.bytes());
+    /// Records a new measurement, and returns whether its mark gets a line in the text log.
+    fn measure(&mut self, usage: MemoryUse, now_ns: u64) -> bool {
+        self.mark = marks::next_mark(self.mark, usage, self.reserve.bytes());
         self.last_heavy = self
             .last_heavy
             .map(|(bytes, ticks)| (bytes, ticks + 1))
             .filter(|(_, ticks)| *ticks < GROWTH_REMEMBERED_TICKS);
         self.in_flight_bytes_max = marks::in_flight_bytes_max(usage, self.reserve.bytes());
         self.usage = Some(usage);
-        std::mem::replace(&mut self.mark, mark) != mark
+        self.reported.update(self.mark, now_ns)
     }
 }
 
@@ -331,7 +334,7 @@ pub(crate) fn on_tick<S: Environment>(groups: &mut Groups, context: &mut ShardCo
         .memory
         .reserve
         .on_tick(tick, groups, context.memory.mark, &mut context.log);
-    if context.memory.measure(usage) {
+    if context.memory.measure(usage, context.now_ns) {
         let text = format!(
             "there is enough memory again: {}",
             context.memory.usage_text()

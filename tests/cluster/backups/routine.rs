@@ -311,10 +311,10 @@ fn a_backup_goes_through_a_pipe_and_a_broken_one_is_told() {
 #[test]
 fn other_files_in_an_archive_are_skipped() {
     let (cluster, _) = cluster();
-    let notes =
-        "sha256sum * >SHA256SUMS; touch .DS_Store ._manifest.json; mkdir notes; echo a >notes/b";
+    let notes = "sha256sum * >SHA256SUMS; touch .DS_Store ._manifest.json; mkdir notes; echo a >notes/manifest.json";
     let line = format!(
-        "mkdir tmp; margay backup create --to b; (cd b; {notes}); tar -c b | margay backup verify -"
+        "mkdir tmp; margay backup create --to b; (cd b; {notes}); \
+         tar --format=v7 -cf b.tar b; margay backup verify b.tar"
     );
     let (exit, said) = shell(&cluster, &line);
     assert!(exit == 0 && said.contains("SHA256SUMS"), "{exit} {said}");

@@ -20,7 +20,7 @@ pub(super) enum InputFormat {
 const HEAD_BYTES: u64 = 512;
 
 /// The signatures of the formats, as `(offset, magic bytes, format)`.
-const MAGIC: [(usize, &[u8], InputFormat); 8] = [
+const MAGIC: [(usize, &[u8], InputFormat); 7] = [
     (0, b"\x1f\x8b", InputFormat::Gzip),
     (0, b"\x28\xb5\x2f\xfd", InputFormat::Zstd),
     // The output of `pzstd` begins with this other magic number, that of a skippable zstd frame.
@@ -29,7 +29,6 @@ const MAGIC: [(usize, &[u8], InputFormat); 8] = [
     (0, b"\xfd7zXZ", InputFormat::Unsupported("xz -dc")),
     (0, b"BZh", InputFormat::Unsupported("bzip2 -dc")),
     (16, b"\xed\xda\x0c\xed", InputFormat::Bolt),
-    (257, b"ustar", InputFormat::Tar),
 ];
 
 /// Returns the format of `input`, and a reader that yields the complete input, including the bytes that were examined.
@@ -39,8 +38,16 @@ pub(super) fn detect(mut input: impl Read + 'static) -> io::Result<(InputFormat,
     let found = MAGIC
         .iter()
         .find(|(at, magic, _)| head.get(*at..).is_some_and(|it| it.starts_with(magic)));
+    // The oldest format of `tar` has no signature, but each one has an octal checksum.
+    let is_tar =
+        head.len() as u64 == HEAD_BYTES && tar::Header::from_byte_slice(&head).cksum().is_ok();
+    let other = if is_tar {
+        InputFormat::Tar
+    } else {
+        InputFormat::Unknown
+    };
     Ok((
-        found.map_or(InputFormat::Unknown, |it| it.2),
+        found.map_or(other, |it| it.2),
         Box::new(Cursor::new(head).chain(input)),
     ))
 }

@@ -15,12 +15,14 @@ use super::manifest::{MANIFEST_HASH, Manifest, SavedFile};
 use super::pacer::Pacer;
 use super::target::{backup_files, clear};
 use crate::terminal::Console;
+use margay_engine::codes::Code;
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
 const DAMAGED_REASON: &str = "it is damaged; `backup verify` says where";
+const UNREADABLE_REASON: &str = "a file of it cannot be read; `backup verify` says why";
 
 /// The path and the manifest of the backup that this run has written and verified.
 type NewBackup<'a> = (&'a Path, &'a Manifest);
@@ -110,16 +112,27 @@ fn verify_retained(console: &Console, path: &Path, manifest: &Manifest) -> io::R
     let mut pacer = Pacer::new(console, None);
     pacer.catch_signals();
     pacer.begin_task(format!("checking {}", path.display()), 0);
-    let is_unchanged = files_of(manifest).all(|it| require_unchanged(path, it, &mut pacer).is_ok());
+    let checked = files_of(manifest).try_for_each(|it| require_unchanged(path, it, &mut pacer));
     pacer
         .add_progress(0)
         .map_err(|_| io::Error::other("it was interrupted"))?;
     drop(pacer);
     // A later run may have deleted the backup in the meantime, which needs no warning.
-    if !is_unchanged && path.exists() {
-        warn_not_counted(console, path, DAMAGED_REASON);
+    if let Err(failure) = &checked
+        && path.exists()
+    {
+        let is_unreadable = failure.code() == Code::FileUnreadable;
+        warn_not_counted(
+            console,
+            path,
+            if is_unreadable {
+                UNREADABLE_REASON
+            } else {
+                DAMAGED_REASON
+            },
+        );
     }
-    Ok(is_unchanged)
+    Ok(checked.is_ok())
 }
 
 /// Warns that a backup is not deleted, and does not count towards `--keep`.

@@ -9,7 +9,7 @@
 //! The reader unpacks the complete archive into the private folder, because a restore verifies its files before it
 //! creates anything.
 
-use super::manifest::MANIFEST_HASH;
+use super::manifest::{MANIFEST, MANIFEST_HASH};
 use super::pacer::Pacer;
 use super::packing::{self, InputFormat};
 use margay_client::operator::PAUSE;
@@ -41,7 +41,7 @@ pub(super) fn is_backup_file_name(name: &str) -> bool {
     let is_group = group.is_some_and(|(number, kind)| {
         number.parse::<u32>().is_ok() && ["state.zst", "kept.zst"].contains(&kind)
     });
-    is_group || [super::manifest::MANIFEST, MANIFEST_HASH].contains(&name)
+    is_group || [MANIFEST, MANIFEST_HASH].contains(&name)
 }
 
 fn private_folder() -> io::Result<TempDir> {
@@ -327,6 +327,9 @@ fn copy_to_file(mut input: impl Read, path: &Path, pacer: &mut Pacer<'_>) -> Res
 fn unpack(input: impl Read, folder: &Path, pacer: &mut Pacer<'_>) -> Result<(), Failure> {
     let mut archive = tar::Archive::new(input);
     let (mut first_parent, mut etcd_file): (Option<PathBuf>, Option<PathBuf>) = (None, None);
+    // Other programs have a `manifest.json` too, so each one is kept until the backup's folder is known.
+    let mut manifests: Vec<PathBuf> = Vec::new();
+    let candidate = |number: usize| folder.join(format!("{MANIFEST}.{number}"));
     for entry in archive.entries().map_err(read_failure)? {
         // Discard the `tar` crate's error, because it would quote arbitrary bytes of the input.
         let mut entry = entry.map_err(|_| {
@@ -357,16 +360,25 @@ fn unpack(input: impl Read, folder: &Path, pacer: &mut Pacer<'_>) -> Result<(), 
                 )
                 .remedy("unpack it with `tar -x`, and name the directory"));
         }
-        let parent = path.with_file_name("");
-        if *first_parent.get_or_insert_with(|| parent.clone()) != parent {
+        let (parent, mut target) = (path.with_file_name(""), folder.join(name));
+        if name == MANIFEST {
+            target = candidate(manifests.len());
+            manifests.push(parent);
+        } else if *first_parent.get_or_insert_with(|| parent.clone()) != parent {
             return Err(several_backups_failure("it has files of several folders"));
         }
         pacer.begin_task(format!("receiving {name}"), entry.size());
-        if copy_to_file(&mut entry, &folder.join(name), pacer)? < entry.size() {
+        if copy_to_file(&mut entry, &target, pacer)? < entry.size() {
             return Err(read_failure(format!("it is cut short in {name}")));
         }
     }
     require_end(archive.into_inner())?;
+    if let Some(own) = manifests
+        .iter()
+        .rposition(|it| Some(it) == first_parent.as_ref())
+    {
+        std::fs::rename(candidate(own), folder.join(MANIFEST)).map_err(temp_folder_failure)?;
+    }
     let unfit = |reason: String| Failure::new(Code::BackupUnfit).with("reason", reason);
     match (first_parent, etcd_file) {
         _ if folder.join(MANIFEST_HASH).exists() => Ok(()),
@@ -380,8 +392,13 @@ fn unpack(input: impl Read, folder: &Path, pacer: &mut Pacer<'_>) -> Result<(), 
 /// Consumes the zero padding after an archive, and fails if other data follows. If the padding were left unread, the
 /// writing process would fail with a broken pipe.
 fn require_end(rest: impl Read) -> Result<(), Failure> {
-    for byte in BufReader::new(rest).bytes() {
-        if byte.map_err(read_failure)? != 0 {
+    // `tar` pads to its record size, which is 10 KiB by default.
+    const PADDING_BYTES_MAX: usize = 64 << 20;
+    for (count, byte) in BufReader::new(rest).bytes().enumerate() {
+        if count == PADDING_BYTES_MAX {
+            return Err(Failure::new(Code::BackupUnfit)
+                .with("reason", "its padding of zeros is larger than 64 MiB"));
+        } else if byte.map_err(read_failure)? != 0 {
             return Err(several_backups_failure(
                 "more follows the end of its archive, as after `>>`",
             ));

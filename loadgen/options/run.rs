@@ -20,6 +20,9 @@ use margay_client::input::{Endpoint, time};
 use std::path::PathBuf;
 use std::time::Duration;
 
+/// The most bytes of commands that one generator may have in flight. It keeps all of them in memory.
+const IN_FLIGHT_BYTES_MAX: u64 = 4 << 30;
+
 /// The default number of nodes to start if no endpoint is given.
 const SPAWN_DEFAULT: u16 = 3;
 
@@ -410,6 +413,18 @@ impl Run {
         if self.connections.map(u32::from) > self.clients.fixed().or(Some(CLIENTS_MAX)) {
             return Err(
                 "--connections must not be greater than --clients: a client has one connection",
+            );
+        }
+        let clients = self
+            .clients
+            .fixed()
+            .unwrap_or(1)
+            .div_ceil(u32::from(self.part().count));
+        if u64::from(clients) * u64::from(self.in_flight) * u64::from(self.size)
+            > IN_FLIGHT_BYTES_MAX
+        {
+            return Err(
+                "--clients times --in-flight times --size must be at most 4 GiB for each generator",
             );
         }
         if self.arrival.is_some() && self.rate.is_none() {

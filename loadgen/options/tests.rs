@@ -135,6 +135,7 @@ fn options_that_contradict_each_other_are_a_usage_error() {
         "--pair a,b,c",
         "--pair a,b --rounds 1",
         "--rounds 3",
+        "--clients 64 --in-flight 1024 --size 1000000",
         "--set log.spares",
         "--set listen=127.0.0.1:1",
         "--b-profile vm -e n1",

@@ -17,8 +17,11 @@ fn a_huge_file_is_refused_without_being_read() {
         "check config --profile ./huge.toml",
         "generate config --from-etcd huge.toml",
         "backup verify backup",
+        "backup verify -",
+        "machine check --against /dev/zero",
     ] {
         let mut command = Command::new("prlimit");
+        command.stdin(File::open("/dev/zero").unwrap());
         command.args(["--data=400000000", "--cpu=5", env!("CARGO_BIN_EXE_margay")]);
         let output = command
             .args(words.split(' '))

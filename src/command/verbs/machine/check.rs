@@ -185,7 +185,11 @@ fn compare_types(
 
 fn read(path: &Path) -> Result<BTreeSet<SavedTypes>, Failure> {
     let refusal = |reason: String| refused::about("file", path.display()).because(reason);
-    let bytes = read_file(path, REPORT_BYTES_MAX).map_err(|it| refusal(it.to_string()))?;
+    let bytes = read_file(path, REPORT_BYTES_MAX).map_err(|it| {
+        Failure::new(Code::FileUnreadable)
+            .with("file", path.display())
+            .with("reason", it)
+    })?;
     serde_json::from_slice(&bytes)
         .map_err(|it| refusal(format!("`machine check --save` has not written it: {it}")))
 }

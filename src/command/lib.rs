@@ -97,9 +97,8 @@ fn execute(console: &Console, arguments: Arguments, program: Program<'_>) -> Out
     if verb.is_client() {
         globals.tls.apply()?;
     }
-    // Waiting is the job of a server, of `lock` and of `listen`. The other subcommands of that kind suspend the notes.
-    let waits_by_design = verb.is_server() || matches!(verb, Verb::Lock(_) | Verb::Listen(_));
-    if verb.is_client() && !waits_by_design && !globals.quiet {
+    // A subcommand that was asked to wait suspends the notes, once it has reached the cluster.
+    if verb.is_client() && !verb.is_server() && !globals.quiet {
         terminal::wait_notes::start();
     }
     // Selecting the cluster may contact it. A server (`etcd` or `gateway`) does that later, because it must first set

@@ -263,6 +263,8 @@ fn a_command_that_waits_says_so_every_few_seconds() {
         &["kv", "put", "kv", "a", "b"][..],
         &["keyspace", "delete", "kv", "--yes"],
         &["node", "leave", "3"],
+        &["lock", "--list"],
+        &["kv", "watch", "kv", "a"],
     ];
     for verb in verbs.map(|words| Verb::start(&cluster, words)) {
         verb.says("still waiting after 4s");

@@ -3,7 +3,7 @@
 
 use super::target::{Target, read_input};
 use crate::local::interruption;
-use crate::terminal::{Console, Globals, Outcome, has_reader, refused};
+use crate::terminal::{Console, Globals, Outcome, has_reader, refused, wait_notes};
 use clap::Args;
 use margay_client::EventError;
 use margay_client::encoded::Until;
@@ -83,6 +83,7 @@ impl Listen {
             console.note(&format!("{command}: {output}"));
         }
         console.note(&format!("listening in session {}", session.id()));
+        let _waits_for_events = wait_notes::suspend();
         let mut remaining = self.count.unwrap_or(u64::MAX);
         while remaining > 0 && has_reader() && !should_stop.load(Ordering::Relaxed) {
             match events.next_within(POLL_PAUSE) {

@@ -77,7 +77,6 @@ impl Watch {
         }
         let key = self.key.bytes()?;
         let mut store = Store::open(console, globals, &self.key.keyspace)?;
-        let _waits_for_changes = wait_notes::suspend();
         store.require_kv_for("--revision", self.revision.is_some())?;
         let (mut options, groups) = match self.prefix {
             true => (WatchOptions::prefix(&key), store.groups()),
@@ -107,6 +106,7 @@ impl Watch {
             ),
             _ => format!("watching {} groups", groups.len()),
         });
+        let _waits_for_changes = wait_notes::suspend();
         self.print_map_changes(console, &store, &mut watcher)?;
         Ok(Exit::Done)
     }
@@ -203,6 +203,7 @@ impl Watch {
             keys,
             self.start_position(console, kv, keys, &mut lines_left)?,
         );
+        let _waits_for_changes = wait_notes::suspend();
         let (mut wakeups, mut is_interrupted) = (None, false);
         while lines_left > 0 && has_reader() {
             wakeups = wakeups.or_else(|| kv.listen());

@@ -20,7 +20,7 @@ mod subprocess;
 mod witness;
 
 use crate::cluster::{call_failure, client_failure, keyspaces};
-use crate::terminal::{Console, Globals, Outcome, argument_value, refused};
+use crate::terminal::{Console, Globals, Outcome, argument_value, refused, wait_notes};
 use clap::Args;
 use job::{DaemonOption, Job, POLL_PAUSE, report_not_started};
 use locked_job::{JobOutcome, LockedJob, NOT_STARTED};
@@ -127,6 +127,7 @@ impl Lock {
 
     pub(crate) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
         if let Some(role) = self.helper {
+            let _waits_for_command = wait_notes::suspend();
             return self.run_helper(role);
         }
         let deadline = globals.deadline();
@@ -150,7 +151,9 @@ impl Lock {
             client,
             signals: Signals::catch(),
         };
+        let _waits_for_holder = (!self.no_wait).then(wait_notes::suspend);
         let acquired = run.acquire(locks, deadline);
+        let _waits_for_command = wait_notes::suspend();
         if !matches!(acquired, Ok(Continue(_))) {
             run.close(QUICK_CLOSE_TIMEOUT);
         }

@@ -76,7 +76,7 @@ struct Report<'a> {
 impl Take {
     pub(super) fn execute(&self, context: Context<'_>) -> Outcome {
         let connection = context.connect()?;
-        let _waits_for_items = wait_notes::suspend();
+        let _waits_for_items = self.wait.map(|_| wait_notes::suspend());
         let to_failure = |error| connection.failure(error);
         let queue = connection.queues.queue(&self.queue);
         let mut taker = match self.dead {
@@ -90,7 +90,7 @@ impl Take {
         {
             let mut lease = Lease::new(queue.clone(), &taker, taken.fence, self.lease);
             let receipts: Vec<Receipt> = taken.receipts().collect();
-            let mut done = 0;
+            let (mut done, _waits_for_reader) = (0, wait_notes::suspend());
             while done < receipts.len() {
                 let (count, delivered) =
                     self.deliver_some(context, &mut lease, taken.fence, &taken.items[done..]);

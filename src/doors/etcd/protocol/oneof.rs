@@ -3,9 +3,8 @@
 //! The door declares the alternatives of a `oneof` as separate fields. If a message has several of them on the wire,
 //! protobuf says that only the last one counts. The decoder that `prost` derives would keep them all.
 
-use super::dialect::malformed;
-use crate::etcd::failure::Result;
 use bytes::Bytes;
+use prost::DecodeError;
 use prost::encoding::{DecodeContext, decode_key};
 
 /// Gives access to the fields of a message by their tags.
@@ -34,13 +33,14 @@ impl Alternative {
 }
 
 /// Decodes a message, and keeps only the last alternative of its `oneof`. Nested messages are decoded by `prost`.
-pub(super) fn decode<M: prost::Message + Fields + Default>(mut bytes: Bytes) -> Result<M> {
+pub(super) fn decode<M: prost::Message + Fields + Default>(
+    mut bytes: Bytes,
+) -> Result<M, DecodeError> {
     let (mut message, mut alternative) = (M::default(), Alternative::default());
     while !bytes.is_empty() {
-        let (tag, wire_type) = decode_key(&mut bytes).map_err(malformed)?;
+        let (tag, wire_type) = decode_key(&mut bytes)?;
         alternative.choose(&mut message, tag);
-        let merged = message.merge_field(tag, wire_type, &mut bytes, DecodeContext::default());
-        merged.map_err(malformed)?;
+        message.merge_field(tag, wire_type, &mut bytes, DecodeContext::default())?;
     }
     Ok(message)
 }

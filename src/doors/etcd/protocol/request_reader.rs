@@ -249,7 +249,7 @@ fn take_message<M: Message>(
     let (mut message, mut items) = (M::default(), 0);
     match (&mut message as &mut dyn Any).downcast_mut::<TxnRequest>() {
         Some(txn) => transaction::merge(txn, frame, limits, 0, &mut items)?,
-        None => message = oneof::decode(frame)?,
+        None => message = oneof::decode(frame).map_err(malformed)?,
     }
     Ok(Some((message, items)))
 }

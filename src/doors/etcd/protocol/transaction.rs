@@ -25,7 +25,7 @@ pub(super) fn merge(
     while let Some((tag, field)) = next_field(&mut bytes)? {
         *items += 1;
         match tag {
-            1 => txn.compare.push(oneof::decode(field)?),
+            1 => txn.compare.push(oneof::decode(field).map_err(malformed)?),
             2 => txn
                 .success
                 .push(decode_operation(field, limits, depth, items)?),

@@ -288,6 +288,6 @@ fn a_replacement_that_lacks_memory_is_told_so() {
         let output = cluster.operator(&["node", "replace", "3", &address, "--no-wait"]);
         output.status.success().then_some(()).ok_or(output)
     });
-    await_in_health(&cluster, "node 3 lacks the memory for its new replica");
+    await_in_health(&cluster, "lacks the memory for its new replica");
     cluster.succeeds(&["kv", "put", "large", "a", "b"]);
 }

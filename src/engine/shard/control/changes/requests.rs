@@ -116,8 +116,14 @@ impl Changes {
             .new_keyspaces
             .iter()
             .any(|(index, _)| *index > applied)
-            || !driver.knows_room(system.context)
         {
+            return Err(NOT_READY);
+        }
+        let has_replicas = driver
+            .mirror
+            .user_groups()
+            .any(|it| it.wanted.members.has(node));
+        if has_replicas && !driver.knows_room(system.context) {
             return Err(NOT_READY);
         }
         let mut layout = driver.layout_with_room(system.context, &self.offers);

@@ -48,7 +48,7 @@ fn a_keyspace_that_goes_during_the_command_is_reported_as_deleted() {
     cluster.succeeds(&["health", "--wait"]);
     let follower = (cluster.leader(GroupId::SYSTEM) + 1) % 3;
     cluster.nodes[follower].pause();
-    let delete = ["keyspace", "delete", "bench", "--yes", "-o", "json"];
+    let delete = ["keyspace", "delete", "bench", "--yes", "-qo", "json"];
     for mut verb in [(); 2].map(|()| Verb::start(&cluster, &delete)) {
         verb.demand_exit(0);
         let report: serde_json::Value = serde_json::from_str(&verb.printed()).expect("JSON");

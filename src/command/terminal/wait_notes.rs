@@ -57,7 +57,7 @@ pub(crate) fn set_subject(text: &str) {
     silence().subject = format!(": {text}").replace(char::is_control, " ");
 }
 
-pub(super) fn clear_subject() {
+pub(crate) fn clear_subject() {
     silence().subject.clear();
 }
 

@@ -139,10 +139,10 @@ fn prometheus_scrapes_a_cluster_fills_the_dashboard_and_fires_when_a_node_is_kil
     );
     demand_data(&prometheus, "sum(margay_leaders) == 6");
     demand_data(&prometheus, "sum(margay_elections_won_total) >= 6");
+    demand_rules(&prometheus);
     let backup = cluster.directory().join("backup");
     cluster.succeeds(&["backup", "create", "--to", crate::harness::text(&backup)]);
     demand_dashboard(&prometheus);
-    demand_rules(&prometheus);
 
     let file = cluster.directory().join("metrics.txt");
     // promtool dislikes the type in this name, which is released.

@@ -20,7 +20,7 @@ pub(super) mod founder;
 use crate::cluster::{
     AddressSource, attempts, in_parallel, node_label, operator_failure, reject_wildcard_address,
 };
-use crate::terminal::{Console, Globals, Outcome, argument_value, refused};
+use crate::terminal::{Console, Globals, Outcome, argument_value, refused, wait_notes};
 use candidate::{Candidate, ask_with_retries};
 use claims::{claim, release};
 use clap::Args;
@@ -34,6 +34,7 @@ use margay_wire::admin::{
 };
 use margay_wire::genesis::{Genesis, GenesisNode};
 use serde::Serialize;
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 /// How long a node's first start may take on a slow disk.
@@ -153,13 +154,20 @@ impl Bootstrap {
     ///   up to `FIRST_START_TIMEOUT`.
     fn default_deadline(&self, console: &Console, standard: Deadline) -> Deadline {
         let first_start = Deadline::after(FIRST_START_TIMEOUT);
+        let silent = Mutex::new(Vec::from_iter(self.nodes.iter().map(Endpoint::to_string)));
+        let name_silent = |answered: &str| {
+            let mut silent = silent.lock().unwrap_or_else(PoisonError::into_inner);
+            silent.retain(|it| it != answered);
+            wait_notes::set_subject(&format!("no answer from {}", silent.join(", ")));
+        };
+        name_silent("");
         let answers = in_parallel(&self.nodes, |endpoint: &Endpoint| {
-            ask_with_retries(
-                &mut Line::to(endpoint.to_string()),
-                &NodeInfoRequest,
-                standard,
-            )
+            let address = endpoint.to_string();
+            let answer =
+                ask_with_retries(&mut Line::to(address.clone()), &NodeInfoRequest, standard);
+            answer.inspect(|_| name_silent(&address))
         });
+        wait_notes::clear_subject();
         for (endpoint, answer) in self.nodes.iter().zip(&answers) {
             if let Err(OperatorError::TimedOut { .. }) = answer {
                 console.note(&format!(

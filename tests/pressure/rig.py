@@ -81,7 +81,8 @@ class Rig:
         data = self.folder / name
         if not data.exists():
             format_node(self.verb, data)
-        self.start(name, node_words(data, self.address(name), profile="laptop", shards=shards), cap_bytes, 1024 * shards)
+        words = node_words(data, self.address(name), profile="laptop", shards=shards)
+        self.start(name, words, cap_bytes, 1024 * shards)
 
     def form(self, cap_bytes: int) -> None:
         for name in self.nodes:

@@ -195,11 +195,9 @@ fn a_restore_gives_back_the_passive_replicas() {
     ]);
     eventually("three voters and a passive replica", || {
         let shown = cluster.succeeds(&["group", "show", "2", "-o", "json"]);
-        let counts = (
-            replica_count(&cluster, "copy"),
-            shown.matches("\"passive\"").count(),
-        );
-        (counts == (4, 1)).then_some(()).ok_or(shown)
+        let count = |kind| shown.matches(&format!(r#""member_type":"{kind}""#)).count();
+        let counts = ["voter", "passive"].map(count);
+        (counts == [3, 1]).then_some(()).ok_or(shown)
     });
 }
 

@@ -151,6 +151,32 @@ fn a_founder_that_has_moved_leaves_no_address_at_which_its_file_founds_again() {
     }
 }
 
+/// The copy knows no member that could refuse it. Without joins, the only member has the copy's own identity.
+#[test]
+fn an_old_copy_at_the_former_address_of_a_founder_that_has_moved_exits() {
+    for joins in [&[][..], &["n2", "n3"]] {
+        let mut cluster = grown_from_one(1);
+        cluster.nodes[0].stop();
+        copy_data(&cluster.nodes[0]);
+        let mut copy = node_on(&cluster.nodes[0].data().with_extension("copy"));
+        copy.set_address(&cluster.nodes[0].address());
+        cluster.nodes[0].change_port();
+        cluster.nodes[0].start();
+        cluster.succeeds(&["node", "move", "--all", &cluster.nodes[0].address()]);
+        for name in joins {
+            let mut new = cluster.stranger(name);
+            new.start();
+            cluster.succeeds(&["node", "join", &new.address()]);
+            cluster.nodes.push(new);
+        }
+        copy.spawn();
+        assert_eq!(copy.wait().code(), Some(20));
+        let log = copy.log();
+        assert!(log.contains("M415") && !log.contains("M244"), "{log}");
+        cluster.succeeds(&["health", "--wait"]);
+    }
+}
+
 #[test]
 fn an_old_copy_of_a_founder_that_has_left_exits_unless_no_member_reaches_it() {
     let mut cluster = Cluster::founders(1);

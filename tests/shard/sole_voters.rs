@@ -13,7 +13,7 @@ use margay_raft::Standing;
 use margay_simulation::disk::VirtualDisk;
 use margay_simulation::disk_fault::{CrashLoss, CrashOutcome};
 use margay_types::GroupId;
-use margay_wire::admin::{NodeChange, NodeEnd};
+use margay_wire::admin::{NodeChange, NodeEnd, NodeTable};
 use margay_wire::client::QueryLevel;
 
 const GROUPS: [GroupId; 2] = [GroupId::SYSTEM, GROUP];
@@ -218,15 +218,10 @@ fn a_copy_whose_group_has_moved_away_is_removed_before_it_leads() {
     assert_eq!(standing(&world, 0, GROUP), None);
 }
 
-/// The copy's table has changed at a later index of group 0 than the real table.
-#[test]
-fn the_node_table_of_a_copy_that_has_led_is_ignored() {
-    let (mut world, copy) = grown(2);
-    let table = known(&mut world, 1).table;
-    put_back(&mut world, &copy);
-    [1, 2].into_iter().for_each(|place| world.crash(place));
-    while known(&mut world, 0).table.revision.index <= table.revision.index {
-        restart_and_lead(&mut world);
+/// The copy admits nodes that never answer, until its table has changed at a later index of group 0 than `table`.
+fn overtake(world: &mut World, table: &NodeTable) {
+    while known(world, 0).table.revision.index <= table.revision.index {
+        restart_and_lead(world);
         let stranger = world.add();
         world.crash(stranger);
         let join = NodeChange::Join {
@@ -235,28 +230,58 @@ fn the_node_table_of_a_copy_that_has_led_is_ignored() {
             shards: 1,
             zone: String::new(),
         };
-        change(&mut world, join).unwrap();
+        change(world, join).unwrap();
     }
+}
+
+#[test]
+fn the_node_table_of_a_copy_that_has_led_gives_way_to_the_real_one() {
+    let (mut world, copy) = grown(2);
+    let table = known(&mut world, 1).table;
+    put_back(&mut world, &copy);
+    [1, 2].into_iter().for_each(|place| world.crash(place));
+    overtake(&mut world, &table);
     world.cuts.clear();
     [1, 2].into_iter().for_each(|place| world.start(place));
-    world.steps(3 * SECOND);
-    assert_eq!(known(&mut world, 1).table, table);
-    demand_others_serve(&mut world, 3);
+    for _ in 0..2 {
+        world.steps(3 * SECOND);
+        assert_eq!(read(&mut world, 0, QueryLevel::Causal), None);
+        for place in [0, 1] {
+            assert_eq!(known(&mut world, place).table, table);
+        }
+        demand_others_serve(&mut world, 3);
+        // The copy applies its own changes of the table again.
+        world.crash(0);
+        world.start(0);
+    }
+    for group in GROUPS {
+        let old = begin(&mut world, group, 0);
+        finish(&mut world, group, 0, old);
+    }
+    world.steps(SECOND);
+    assert_eq!(read(&mut world, 0, QueryLevel::Linearizable), Some(3));
 }
 
 /// `margay run` sends the table to the address of a founder that has left.
 #[test]
 fn a_copy_of_a_founder_that_has_left_ends_as_gone() {
-    let (mut world, copy) = grown(3);
-    let founder = world.nodes[0].incarnation;
-    change(&mut world, NodeChange::Leave(founder)).unwrap();
-    let ended = world.until("it leaves", |world| world.node(0).ended.take());
-    assert!(matches!(ended, ShardError::Left), "{ended}");
-    put_back(&mut world, &copy);
-    let table = world.shard(1).introduction();
-    for frame in margay_wire::Splitter::default().split_any(&table) {
-        world.shard(0).on_introduction_of_caller(&frame.unwrap());
+    for has_changed_its_table in [false, true] {
+        let (mut world, copy) = grown(3);
+        let founder = world.nodes[0].incarnation;
+        change(&mut world, NodeChange::Leave(founder)).unwrap();
+        let ended = world.until("it leaves", |world| world.node(0).ended.take());
+        assert!(matches!(ended, ShardError::Left), "{ended}");
+        world.steps(SECOND);
+        let (table, introduction) = (known(&mut world, 1).table, world.shard(1).introduction());
+        put_back(&mut world, &copy);
+        if has_changed_its_table {
+            (1..=3).for_each(|place| world.crash(place));
+            overtake(&mut world, &table);
+        }
+        for frame in margay_wire::Splitter::default().split_any(&introduction) {
+            world.shard(0).on_introduction_of_caller(&frame.unwrap());
+        }
+        let ended = world.until("it ends", |world| world.node(0).ended.take());
+        assert!(matches!(ended, ShardError::Gone(NodeEnd::Left)), "{ended}");
     }
-    let ended = world.until("it ends", |world| world.node(0).ended.take());
-    assert!(matches!(ended, ShardError::Gone(NodeEnd::Left)), "{ended}");
 }

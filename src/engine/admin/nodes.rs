@@ -20,16 +20,11 @@ use margay_machine::{Answer, Apply, Commit, Context, View};
 use margay_types::{Incarnation, Index, NodeId};
 use margay_wire::admin::system::{NodeChangeCheck, NodeRows};
 use margay_wire::admin::{
-    CLUSTER_NODES_MAX, MapNode, NodeAddress, NodeChange, NodeEnd, NodeRefusal, NodeRow, NodeState,
+    CLUSTER_NODES_MAX, MapNode, NODE_ROWS_MAX, NodeAddress, NodeChange, NodeEnd, NodeRefusal,
+    NodeRow, NodeState,
 };
 use margay_wire::genesis::{SHARDS_MAX, check_address, check_name};
 use serde::{Deserialize, Serialize};
-
-/// The maximum number of rows, chosen so that the table fits in one network frame. Beyond it, the tombstone with the
-/// lowest node number is dropped. If the node of a dropped tombstone returns, the cluster still refuses it, but can no
-/// longer tell it to exit.
-/// Test: `old_tombstones_make_room`.
-const ROWS_MAX: usize = 1024;
 
 /// The node table: all rows, and the index of the entry that last changed them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -88,11 +83,11 @@ impl Table {
             .ok_or(NodeRefusal::NoSuchNode)
     }
 
-    /// Inserts `row` in order. Drops one tombstone if the table then exceeds `ROWS_MAX`.
+    /// Inserts `row` in order. Drops one tombstone if the table then exceeds `NODE_ROWS_MAX`.
     pub(super) fn add(&mut self, row: NodeRow) {
         let at = self.rows.partition_point(|it| it.node <= row.node);
         self.rows.insert(at, row);
-        if self.rows.len() > ROWS_MAX
+        if self.rows.len() > NODE_ROWS_MAX
             && let Some(first_tombstone) = self.rows.iter().position(NodeRow::is_gone)
         {
             self.rows.remove(first_tombstone);

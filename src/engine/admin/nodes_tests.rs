@@ -67,7 +67,7 @@ fn old_tombstones_make_room() {
         table.change(join(number), Index::ZERO).unwrap();
         table.row(id(number)).unwrap().end_as(NodeEnd::Left);
     }
-    assert_eq!(table.rows.len(), ROWS_MAX);
+    assert_eq!(table.rows.len(), NODE_ROWS_MAX);
     assert_eq!(table.rows.last().unwrap().node.number(), 1_099);
     assert_eq!(table.live_rows().count(), 1);
 }

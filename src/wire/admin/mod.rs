@@ -89,7 +89,8 @@ pub use node_requests::{
     AddressesSet, KnownNodes, KnownNodesRequest, NodeChangeAnswer, NodeChangeRequest, NodeChanged,
 };
 pub use node_table::{
-    CLUSTER_NODES_MAX, NodeAddress, NodeChange, NodeEnd, NodeRefusal, NodeRow, NodeState, NodeTable,
+    CLUSTER_NODES_MAX, NODE_ROWS_MAX, NodeAddress, NodeChange, NodeEnd, NodeRefusal, NodeRow,
+    NodeState, NodeTable,
 };
 pub use options::{GroupOptions, OptionsAnswer, OptionsChange, OptionsRequest};
 pub use quorums::{JointVoters, QuorumsReport, QuorumsRequest};

@@ -27,6 +27,12 @@ use std::fmt;
 /// Test: `a_cluster_has_at_most_64_nodes`.
 pub const CLUSTER_NODES_MAX: usize = 64;
 
+/// The maximum number of rows, chosen so that the table fits in one network frame. Beyond it, the tombstone with the
+/// lowest node number is dropped. If the node of a dropped tombstone returns, the cluster still refuses it, but can no
+/// longer tell it to exit.
+/// Test: `old_tombstones_make_room`.
+pub const NODE_ROWS_MAX: usize = 1024;
+
 /// The membership state of a node in its cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]

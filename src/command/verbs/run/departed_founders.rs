@@ -14,7 +14,7 @@
 use crate::cluster::in_parallel;
 use crate::local::identity::{self, Membership};
 use margay_client::operator::{Deadline, Line, Socket, resolve};
-use margay_types::{Incarnation, ShardId};
+use margay_types::ShardId;
 use margay_wire::admin::{KnownNodes, KnownNodesRequest, NodeEnd, NodeTable, ServiceStateRequest};
 use margay_wire::hello::HELLO_BYTES;
 use margay_wire::peer::NodeWord;
@@ -54,7 +54,7 @@ fn visit(address: &str, data: &Path, member: &Membership) -> Result<(), Box<dyn 
         return announce_cluster(&mut connection, member);
     }
     match identity::node_table(data).filter(|it| is_old_copy(&known, address, member, it)) {
-        Some(table) => send_table(address, known.incarnation, member, table),
+        Some(table) => send_table(address, &known, table),
         None => Ok(()),
     }
 }
@@ -71,35 +71,39 @@ fn announce_cluster(connection: &mut Line, member: &Membership) -> Result<(), Bo
     Ok(())
 }
 
-/// Returns whether the node that has answered `known` at `address` is a former member that must be sent `table`.
+/// Returns whether the node that has answered `known` at `address` is an old copy that must be sent `table`. From the
+/// table, the copy learns either that its node is gone, or that its node runs at another address.
 ///
 /// This member may itself be a copy, on which an operator rehearses changes that must not end the real nodes. So the
-/// node must have departed from this very address, and must not know this member. A node that knows a member learns of
-/// its departure by dialing it. The runtime's probes deal with nodes that a forced recovery has given up.
+/// node must have departed from this very address, or an operator must have moved it. And it must not know this member,
+/// because it would then dial the member and be refused. The runtime's probes deal with nodes that a forced recovery
+/// has given up.
 fn is_old_copy(known: &KnownNodes, address: &str, member: &Membership, table: &NodeTable) -> bool {
-    let has_departed = table.row_of(known.incarnation).is_some_and(|row| {
-        row.is_gone() && row.end != Some(NodeEnd::GivenUp) && row.address == address
-    });
+    let Some(row) = table.row_of(known.incarnation) else {
+        return false;
+    };
+    let has_departed = row.is_gone() && row.address == address;
+    let own_row = known.table.row_of(known.incarnation);
+    let has_moved = row.move_count > own_row.map_or(0, |it| it.move_count);
+    let knows_member = match member.incarnation == known.incarnation {
+        true => known.table.members().count() > 1,
+        false => known.table.row_of(member.incarnation).is_some(),
+    };
     known.cluster == member.cluster
-        && has_departed
-        && known.table.row_of(member.incarnation).is_none()
+        && (has_departed || has_moved)
+        && row.end != Some(NodeEnd::GivenUp)
+        && !knows_member
 }
 
 /// Sends `table` to the node `copy`. Dials it as a peer would: a node that refuses an unknown peer of its own cluster
-/// still accepts that peer's table.
-fn send_table(
-    address: &str,
-    copy: Incarnation,
-    member: &Membership,
-    table: NodeTable,
-) -> Result<(), Box<dyn Error>> {
+/// still accepts that peer's table. The hello names no sender, because this member may have the copy's own identity.
+fn send_table(address: &str, copy: &KnownNodes, table: NodeTable) -> Result<(), Box<dyn Error>> {
     let mut socket = connect(address)?;
     let hello = Hello {
-        sender: member.incarnation,
-        receiver: copy,
+        receiver: copy.incarnation,
         from_shard: ShardId::FIRST,
         to_shard: ShardId::FIRST,
-        ..Hello::of_client(HelloKind::Peer, member.cluster)
+        ..Hello::of_client(HelloKind::Peer, copy.cluster)
     };
     socket.write_all(&hello.encode())?;
     let mut answer = [0; HELLO_BYTES];

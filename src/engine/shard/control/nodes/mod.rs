@@ -17,8 +17,8 @@
 //! of nodes are recovered separately, their histories are *forks*, and neither table is newer than the other.
 //!
 //! The submodules handle connections (`dialing`), joins and replacements (`replacement`, `legacy_replacements`),
-//! draining and leaving (`departure`), moved or cloned data directories (`moves`), and operators' requests
-//! (`requests`).
+//! draining and leaving (`departure`), moved or cloned data directories (`moves`, `old_copies`), and operators'
+//! requests (`requests`).
 //!
 //! Invariants:
 //! * A table from another node is adopted only if it belongs to the same history as the copy, or to a continuation of
@@ -29,6 +29,7 @@ pub(crate) mod departure;
 mod dialing;
 pub(crate) mod legacy_replacements;
 mod moves;
+mod old_copies;
 mod replacement;
 mod requests;
 
@@ -149,8 +150,8 @@ impl<D: Disk> NodeTableCopy<D> {
         }
     }
 
-    /// Handles a table that another node has sent. Shard 0 adopts it if it is newer than the copy. `promised` is passed
-    /// on to `adopt_table`.
+    /// Handles a table that another node has sent. Shard 0 adopts it if it is newer than the copy, with the
+    /// exceptions of `old_copies`. `promised` is passed on to `adopt_table`.
     pub(crate) fn on_table<S: Environment<Disk = D>>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
@@ -166,18 +167,16 @@ impl<D: Disk> NodeTableCopy<D> {
             return;
         }
         let own = self.stored.table.revision.clone();
-        // Within one history, a node keeps its row. So a table without this node comes from an old copy of a sole
-        // voter that has changed its own table since. Adopting it would cut this node off from its peers.
         let incarnation = system.context.facts.incarnation;
-        let is_from_old_copy = table.revision.history == own.history
-            && self.stored.table.row_of(incarnation).is_some()
-            && table.row_of(incarnation).is_none();
-        match table.revision.partial_cmp(&own) {
-            Some(order) if order.is_gt() && !is_from_old_copy => {
-                self.adopt_table(system, manifest, repairs, promised, table)
-            }
-            Some(_) => {}
-            None => self.on_forked_table(system.context, &own.history, &table.revision.history),
+        let Some(order) = table.revision.partial_cmp(&own) else {
+            return self.on_forked_table(system.context, &own.history, &table.revision.history);
+        };
+        let is_better = match order.is_gt() {
+            true => !old_copies::is_from_old_copy(&table, &self.stored.table, incarnation),
+            false => old_copies::is_on_old_copy(&self.stored.table, &table, incarnation),
+        };
+        if is_better {
+            self.adopt_table(system, manifest, repairs, promised, table);
         }
     }
 

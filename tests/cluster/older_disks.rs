@@ -154,6 +154,14 @@ fn an_old_copy_of_a_sole_voter_neither_serves_old_data_nor_stops_the_others() {
     });
     let read = cluster.succeeds(&["kv", "get", "users", "bob"]);
     assert_eq!(read.trim(), "paid");
+    // The copy is the first endpoint, and its map has only itself.
+    eventually("only the copy is blamed", || {
+        let said = String::from_utf8_lossy(&cluster.operator(&["health"]).stdout).into_owned();
+        let has = |code| said.contains(code);
+        (has("M205") && !has("M305") && !has("M266"))
+            .then_some(())
+            .ok_or(said)
+    });
     for group in ["0", "1"] {
         cluster.succeeds(&["group", "replace", group, "--node", "1"]);
     }

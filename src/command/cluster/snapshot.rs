@@ -25,8 +25,9 @@ use margay_engine::codes::{Code, Failure};
 use margay_types::{GroupId, NodeId};
 use margay_wire::Refusal;
 use margay_wire::admin::{
-    Formation, KnownNodes, KnownNodesRequest, Map, MapNode, MapRequest, NodeInfoRequest, NodeRow,
-    NodeTable, QuorumsReport, QuorumsRequest, ServiceState, Status, StatusRequest, is_elsewhere,
+    Formation, HealthReason, KnownNodes, KnownNodesRequest, Map, MapNode, MapRequest, MemberType,
+    NodeInfoRequest, NodeRow, NodeTable, QuorumsReport, QuorumsRequest, ServiceState, Status,
+    StatusRequest, is_elsewhere,
 };
 use std::collections::BTreeMap;
 
@@ -89,6 +90,17 @@ impl ClusterSnapshot {
     /// counts as down.
     pub(crate) fn of(endpoints: &[String], deadline: Deadline) -> Result<Self, Failure> {
         let mut snapshot = Self::collect_with(endpoints, deadline, fetch_status)?;
+        // An old copy knows none of the nodes that have joined since, so the other endpoints know better.
+        let copy = snapshot.up().find(|(_, it)| is_stopped_old_copy(it));
+        if let Some((copy, _)) = copy {
+            let mut others = endpoints.to_vec();
+            others.retain(|it| snapshot.map.nodes.iter().all(|node| node.address != *it));
+            others.retain(|it| it != snapshot.contact_address(copy));
+            if !others.is_empty() {
+                snapshot = Self::collect_with(&others, deadline.share(2), fetch_status)
+                    .unwrap_or(snapshot);
+            }
+        }
         snapshot.fetch_node_reports(deadline.share(2));
         snapshot.history_conflicts = snapshot.find_history_conflicts(endpoints, deadline.share(4));
         Ok(snapshot)
@@ -139,8 +151,9 @@ impl ClusterSnapshot {
                     Err(error) => (Err(error), None),
                 };
                 let classified = classify_answer(&map, node, status);
-                let is_up = matches!(classified, NodeAnswer::Up(_));
-                if let Some(own) = own.filter(|own| is_up && own.version > map.version) {
+                let is_trusted =
+                    matches!(&classified, NodeAnswer::Up(it) if !is_stopped_old_copy(it));
+                if let Some(own) = own.filter(|own| is_trusted && own.version > map.version) {
                     map = own;
                 }
                 answers.insert(node.node, classified);
@@ -377,6 +390,18 @@ impl ClusterSnapshot {
             None => format!("node {node}"),
         }
     }
+}
+
+/// Returns whether a node has led group 0 alone from an old copy of its disk, and has stopped because it met the
+/// group's other members. Its map is outdated, whatever the map's version.
+fn is_stopped_old_copy(status: &Status) -> bool {
+    let is_split = |it: &HealthReason| {
+        it.group == Some(GroupId::SYSTEM) && it.code == Code::GroupSplit.number()
+    };
+    let system = status.groups.iter().find(|it| it.group == GroupId::SYSTEM);
+    let members = system.iter().flat_map(|it| &it.members);
+    let voters = members.filter(|it| it.member_type == MemberType::Active);
+    status.health.iter().any(is_split) && voters.count() == 1
 }
 
 /// Converts the error to `Ok(None)` if the node is too old to know the request.

@@ -70,6 +70,25 @@ fn the_file_passes_the_check_and_an_open_door_needs_the_word_of_its_operator() {
 }
 
 #[test]
+fn an_option_for_a_move_from_etcd_is_never_ignored() {
+    for option in ["--etcd-data", "--etcd-clients"] {
+        for other in [&[][..], &["--etcd"]] {
+            let words = [
+                "generate",
+                "config",
+                "--cluster",
+                "prod",
+                "--nodes",
+                "a",
+                option,
+                "file",
+            ];
+            margay(&[&words, other].concat()).fails_with(2, &["etcd"]);
+        }
+    }
+}
+
+#[test]
 fn variables_and_yaml_give_the_same_file_which_waits_for_the_import() {
     let folder = tempfile::tempdir().unwrap();
     let variables = "# etcd\r\nexport ETCD_INITIAL_CLUSTER='b=https://10.0.0.2:2380,a=https://10.0.0.1:2380'\r\n\

@@ -24,9 +24,11 @@ const MEMORY_FACTOR: u64 = 3;
 
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Options for a move from etcd")]
+// The conflicts hold for all these options. Otherwise clap would waive `requires` where `--from-etcd` is ruled out.
+#[group(conflicts_with_all = ["etcd", "no_create"])]
 pub(super) struct FromEtcd {
     /// The ETCD_* variables or the YAML of the member on this host
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["etcd", "no_create"])]
+    #[arg(long, value_name = "FILE")]
     from_etcd: Option<PathBuf>,
 
     /// A snapshot or the member's directory: check store and certificates

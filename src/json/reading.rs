@@ -21,7 +21,7 @@ pub fn parse(text: &[u8]) -> Result<Value, Mistake> {
     if text.trim_ascii().is_empty() {
         return Ok(Value::Null);
     }
-    let parsed = serde_json::from_slice(text).and_then(|UniqueNames| serde_json::from_slice(text));
+    let parsed = serde_json::from_slice(text).map(|UniqueNames(value)| value);
     parsed.map_err(|error| {
         let reason = error.to_string();
         match reason.strip_prefix("recursion limit exceeded") {

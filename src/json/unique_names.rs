@@ -1,31 +1,34 @@
-//! Finds a name that an object of a JSON text has twice.
+//! Parses a JSON value, and refuses an object that has a name twice.
 //!
 //! `serde_json::Value` keeps only the last value of such a name. A request would then be carried out in part, for
 //! example without the first of its two lists of conditions.
 
 use serde::de::{Deserialize, Deserializer, Error, MapAccess, SeqAccess, Visitor};
-use std::collections::BTreeSet;
+use serde_json::map::Entry;
+use serde_json::{Map, Value};
 use std::fmt;
 
-/// Deserialises from any JSON value in which no object has a name twice.
-pub(crate) struct UniqueNames;
+/// A JSON value in which no object has a name twice.
+pub(crate) struct UniqueNames(pub(crate) Value);
 
 impl<'de> Deserialize<'de> for UniqueNames {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(Self)
+        deserializer.deserialize_any(ValueVisitor).map(Self)
     }
 }
 
+struct ValueVisitor;
+
 macro_rules! accept {
     ($($method:ident: $type:ty),*) => {$(
-        fn $method<E: Error>(self, _: $type) -> Result<Self, E> {
-            Ok(self)
+        fn $method<E: Error>(self, value: $type) -> Result<Value, E> {
+            Ok(value.into())
         }
     )*};
 }
 
-impl<'de> Visitor<'de> for UniqueNames {
-    type Value = Self;
+impl<'de> Visitor<'de> for ValueVisitor {
+    type Value = Value;
 
     accept!(visit_bool: bool, visit_i64: i64, visit_u64: u64, visit_f64: f64, visit_str: &str);
 
@@ -33,23 +36,29 @@ impl<'de> Visitor<'de> for UniqueNames {
         formatter.write_str("JSON")
     }
 
-    fn visit_unit<E: Error>(self) -> Result<Self, E> {
-        Ok(self)
+    fn visit_unit<E: Error>(self) -> Result<Value, E> {
+        Ok(Value::Null)
     }
 
-    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Self, A::Error> {
-        while items.next_element::<Self>()?.is_some() {}
-        Ok(self)
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> Result<Self, A::Error> {
-        let mut names = BTreeSet::<String>::new();
-        while let Some((name, Self)) = fields.next_entry()? {
-            if let Some(name) = names.replace(name) {
-                let name = crate::mistake::abbreviate(&name);
-                return Err(Error::custom(format!("an object has {name:?} twice")));
-            }
+    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Value, A::Error> {
+        let mut array = Vec::new();
+        while let Some(UniqueNames(item)) = items.next_element()? {
+            array.push(item);
         }
-        Ok(self)
+        Ok(Value::Array(array))
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> Result<Value, A::Error> {
+        let mut object = Map::new();
+        while let Some((name, UniqueNames(value))) = fields.next_entry::<String, _>()? {
+            match object.entry(name) {
+                Entry::Vacant(field) => field.insert(value),
+                Entry::Occupied(field) => {
+                    let name = crate::mistake::abbreviate(field.key());
+                    return Err(Error::custom(format!("an object has {name:?} twice")));
+                }
+            };
+        }
+        Ok(Value::Object(object))
     }
 }

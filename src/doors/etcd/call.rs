@@ -228,7 +228,9 @@ impl Call {
         let door_state = Arc::clone(&self.door_state);
         let permit = Arc::clone(&door_state.watch_streams).try_acquire_owned();
         let (permit, request) = (permit.map_err(|_| TOO_MANY)?, self.request().await?);
-        let (credential, (mut sender, answer)) = (self.resolve_user().await?, oneshot::channel());
+        let credential = self.resolve_user().await;
+        let credential = credential.map_err(|it| election::service_failure(method, it))?;
+        let (mut sender, answer) = oneshot::channel();
         let reader = self.reader;
         self.door_state
             .store

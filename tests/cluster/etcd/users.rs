@@ -74,6 +74,10 @@ fn a_token_is_valid_at_each_door_for_the_keys_of_its_roles_until_its_user_goes()
     other
         .post("kv/range", &app, &own.to_string())
         .demand_refusal(401, 16, "etcdserver: invalid auth token");
+    for path in ["lock/lock", "election/campaign", "election/leader"] {
+        let refused = other.post(path, &app, r#"{"name": "YQ=="}"#);
+        refused.demand_refusal(500, 2, "etcdserver: invalid auth token");
+    }
     other
         .post(
             "auth/authenticate",
@@ -167,7 +171,7 @@ fn the_status_needs_a_login_unless_it_is_open_and_an_option_sets_the_time_of_a_l
     let lease = open.call_as(&root, "lease/grant", &json!({"TTL": 7}));
     crate::harness::eventually("the lease has ended", || {
         let left = open.call_as(&root, "lease/timetolive", &json!({"ID": lease["ID"]}));
-        (left["TTL"] == "-1").then_some(()).ok_or(left)
+        (left["TTL"] == "-1").ok_or(left)
     });
     strict
         .post("maintenance/status", &short, "{}")
@@ -204,9 +208,7 @@ fn watchers_and_lease_guards_of_rust_go_on_when_users_are_enabled() {
     assert_eq!(after.release(), Ok(()));
     assert_eq!(sizes.next(), Some(None));
     crate::harness::eventually("a renewal", || {
-        (before.expiry_ns() > expiry_ns)
-            .then_some(())
-            .ok_or(before.check())
+        (before.expiry_ns() > expiry_ns).ok_or(before.check())
     });
 }
 

@@ -114,7 +114,7 @@ def total(api: Api, series: str) -> int:
 def lists(api: Api) -> tuple[int, int]:
     """How often it has filled a cache, and how many lists it has asked of the store for any reason."""
     return (total(api, "apiserver_watch_cache_initializations_total"),
-            total(api, 'etcd_request_duration_seconds_count{[^}]*operation="list"'))
+            total(api, 'etcd_request_duration_seconds_count{[^}]*operation="list(?:Stream)?"'))
 
 
 def kubernetes(options: argparse.Namespace, directory: Path) -> str:

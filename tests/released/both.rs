@@ -8,6 +8,7 @@ mod doors;
 mod events;
 mod grace;
 mod growth;
+mod unusual;
 mod workers;
 
 use crate::directories::{COMMANDS, ONE, THREE};

@@ -87,13 +87,29 @@ pub(crate) struct Written {
 }
 
 impl Kept {
+    /// Nodes of one shard each.
+    pub(crate) const fn new(name: &'static str, addresses: &'static [&'static str]) -> Self {
+        Self {
+            name,
+            addresses,
+            shards: 1,
+        }
+    }
+
+    /// A cluster that has the files, and does not run.
+    pub(crate) fn unpack(&self, written: &Written) -> Cluster {
+        let cluster = self.cluster();
+        packed::unpack(&written.files, cluster.directory());
+        cluster
+    }
+
     pub(crate) fn cluster(&self) -> Cluster {
         let addresses: Vec<String> = self.addresses.iter().map(ToString::to_string).collect();
         Cluster::existing(&addresses, self.shards)
     }
 
     /// Fills a cluster that runs, and tells what it was asked.
-    fn fill(&self, cluster: &Cluster) -> Recorded {
+    pub(crate) fn fill(&self, cluster: &Cluster) -> Recorded {
         let mut conversations = Vec::new();
         for keyspace in &KEYSPACES {
             for group in cluster.groups_of(keyspace.name) {
@@ -146,11 +162,7 @@ impl Kept {
     /// A new cluster that one version has formed, and one runs.
     pub(crate) fn form(&self, founder: Version, writer: Version) -> Cluster {
         let mut cluster = self.cluster();
-        for node in &mut cluster.nodes {
-            node.format(founder);
-            node.start(founder);
-        }
-        cluster.found(founder);
+        cluster.start_new(founder);
         if writer != founder {
             cluster.nodes.iter_mut().for_each(|node| {
                 node.stop();
@@ -163,8 +175,7 @@ impl Kept {
 
     /// A cluster of this version that runs on the files.
     pub(crate) fn open(&self, version: Version, written: &Written) -> Cluster {
-        let mut cluster = self.cluster();
-        packed::unpack(&written.files, cluster.directory());
+        let mut cluster = self.unpack(written);
         // As the manual says: the first release takes the marker that a crash has left for a foreign file.
         let markers = cluster.nodes.iter().map(|it| it.data().join("lock.local"));
         for marker in markers.filter(|it| version.is_first() && it.exists()) {
@@ -207,6 +218,11 @@ impl Written {
         for node in &mut cluster.nodes {
             if is_one { node.stop() } else { node.kill() }
         }
+        Self::of(&cluster, recorded)
+    }
+
+    /// Takes the files of nodes that do not run.
+    pub(crate) fn of(cluster: &Cluster, recorded: &Recorded) -> Self {
         let folders = ["n1", "n2", "n3", "n4"];
         Self {
             files: packed::pack(cluster.directory(), &folders[..cluster.nodes.len()]),
@@ -269,7 +285,7 @@ pub(crate) fn write_until_there_are_checkpoints(cluster: &Cluster) {
 }
 
 /// The state of every machine is what it was.
-fn demand_answers(cluster: &Cluster, recorded: &Recorded) {
+pub(crate) fn demand_answers(cluster: &Cluster, recorded: &Recorded) {
     for (group, query) in &recorded.queries {
         let operation = (query.operation, query.payload.clone());
         let answer = ask(cluster, *group, &operation);

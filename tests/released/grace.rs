@@ -121,7 +121,7 @@ fn a_store_of_one_node_of_format_11_grows_by_itself_and_survives_that_node() {
     eventually("the first node can stop", || {
         let check = ["node", "stop-check", "1", "-e", &cluster.nodes[0].address()];
         let output = today.margay(&check).output().unwrap();
-        output.status.success().then_some(()).ok_or(output)
+        output.status.success().ok_or(output)
     });
     cluster.nodes[0].kill();
     demand_leases(&cluster);

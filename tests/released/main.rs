@@ -8,6 +8,7 @@
 //! * `grown` — the same with queues, leases, grants, a node that joined, and a backup.
 //! * `doors` — the same with users of a door, altered options, idempotency keys, and a streamed backup.
 //! * `grace` — the same with leases that have a grace, in a cluster of one node that grows later.
+//! * `unusual` — the same after a replacement, a forced recovery or half a `finalize`, and with a lag or a full log.
 //! * `both` — what takes programs that were built then: both versions meet.
 //! * `machine_versions` — the version that a keyspace begins with.
 //! * `workload`, `conversation`, `recorded`, `packed` — what it was asked, by whom, and how both are kept.
@@ -36,4 +37,6 @@ mod machine_versions;
 mod packed;
 mod pending;
 mod recorded;
+#[cfg(test)]
+mod unusual;
 mod workload;

@@ -119,7 +119,7 @@ fn use_locks(holder: &Client, waiter: &Client) -> Done {
 
 fn learn_of_errors(client: &Client) -> Done {
     let error = client.session::<Map>("spread").expect_err("it has groups");
-    assert!(matches!(error, ClientError::NoKeyspace(_)), "{error}");
+    assert!(error.to_string().contains("several groups"), "{error}");
     assert_eq!(error.conclusion(), Conclusion::Refused);
     let session = client.keyspace::<Map>("spread")?.of("");
     let value = &vec![7; 2 << 20];

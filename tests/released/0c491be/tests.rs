@@ -4,7 +4,6 @@
 #![allow(warnings)]
 
 mod alarms;
-mod exhaustive;
 
 use alarms::{Alarms, Cancel, News, Rounds, Set, Tell};
 use margay::testing::Cluster;

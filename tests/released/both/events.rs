@@ -6,6 +6,7 @@ use crate::directories::PENDING;
 use crate::harness::{Cluster, Version};
 use crate::pending;
 use crate::programs::{create_keyspaces_with_events, demand_short_client};
+use core::assert_matches;
 use margay_client::sync::Client;
 use margay_client::{Options, QueryLevel, ReadAt, SessionState};
 use margay_resources::map::{Get, Map, Put};
@@ -89,10 +90,10 @@ fn a_session_of_the_programs_own_is_renewed_and_served_by_released_servers() {
     // Without renewals, it would be suspended within this time.
     let state = session.changed(SessionState::Open, session.timeout());
     assert_eq!(state, SessionState::Open);
-    assert!(matches!(session.call(&Put { key, value }), Ok(Ok(_))));
+    assert_matches!(session.call(&Put { key, value }), Ok(Ok(_)));
     let recent = session.no_staler_than(PERIOD);
     let answer = recent.ask(&Get { key }, QueryLevel::Sequential);
-    assert!(matches!(answer.expect("it lives").value(), Ok(Some(_))));
+    assert_matches!(answer.expect("it lives").value(), Ok(Some(_)));
     assert_eq!(session.close(), Ok(()));
 }
 

@@ -71,6 +71,15 @@ impl Cluster {
         }
     }
 
+    /// Formats and starts all nodes, and makes one cluster of them.
+    pub(crate) fn start_new(&mut self, version: Version) {
+        for node in &mut self.nodes {
+            node.format(version);
+            node.start(version);
+        }
+        self.found(version);
+    }
+
     /// Makes one cluster of the nodes, which are blank and run, and all keyspaces.
     pub(crate) fn found(&self, version: Version) {
         let nodes = self.endpoints().join(",");

@@ -10,6 +10,9 @@
 //! What does not care who started a node is that of the tests in `tests/cluster`.
 
 mod cluster;
+#[path = "../../cluster/harness/host.rs"]
+#[allow(dead_code, reason = "other tests need more of it")]
+mod host;
 mod keyspaces;
 #[path = "../../cluster/harness/load.rs"]
 #[allow(dead_code, reason = "other tests need more of it")]
@@ -32,6 +35,7 @@ mod version;
 mod waiting;
 
 pub(crate) use cluster::Cluster;
+pub(crate) use host::name_spaces;
 pub(crate) use keyspaces::KEYSPACES;
 pub(crate) use load::{Load, Shape};
 pub(crate) use node::text;

@@ -1,9 +1,11 @@
 //! A node of `margay::testing` that either version can run.
 
+use super::host::after;
 use super::version::Version;
 use margay::testing;
-use margay_wire::admin::GroupStatus;
+use margay_wire::admin::{GroupStatus, Status};
 use std::path::Path;
+use std::process::Command;
 
 /// The smallest segments that can be configured.
 const SETTING: &str = "log.segment_bytes=4MiB";
@@ -32,6 +34,36 @@ impl Node {
     /// Where it listens.
     pub(crate) fn address(&self) -> String {
         self.0.address()
+    }
+
+    /// Makes it listen elsewhere from its next start on.
+    pub(crate) fn set_address(&mut self, address: &str) {
+        self.0.set_address(address);
+    }
+
+    /// From now on, each start copies its files to a disk in memory, which only its process sees. `spaces` are the
+    /// words that give it a mount namespace.
+    pub(crate) fn use_small_disk(&mut self, spaces: Vec<String>, mebibytes: usize) {
+        let mount = format!(
+            r#"mkdir -p "$0.disk" && mount -t tmpfs -o size={mebibytes}m,mode=700 none "$0.disk" \
+               && cp -R --sparse=never "$0/." "$0.disk" && mount --bind "$0.disk" "$0""#
+        );
+        self.0
+            .start_through([spaces, after(&mount, text(self.data()))].concat());
+    }
+
+    /// Kills it, and keeps the files that it has on its small disk.
+    pub(crate) fn take_files_from_small_disk(&mut self) {
+        self.0.pause();
+        let inside = format!("/proc/{}/root{}", self.0.process().id(), text(self.data()));
+        let copy = self.data().with_extension("copy");
+        let copied = Command::new("cp")
+            .args(["-R", &inside, text(&copy)])
+            .status();
+        assert!(copied.is_ok_and(|it| it.success()));
+        self.kill();
+        std::fs::remove_dir_all(self.data()).expect("it is ours");
+        std::fs::rename(copy, self.data()).expect("it is ours");
     }
 
     /// Its directory.
@@ -66,6 +98,16 @@ impl Node {
     /// Ends it as a power cut would.
     pub(crate) fn kill(&mut self) {
         self.0.kill();
+    }
+
+    /// Its number in the cluster, as an argument.
+    pub(crate) fn number(&self) -> String {
+        self.0.number().to_string()
+    }
+
+    /// What it says about itself.
+    pub(crate) fn status(&self) -> Result<Status, String> {
+        self.0.status()
     }
 
     /// All its replicas.

@@ -143,19 +143,10 @@ fn read_workload(path: &Path) -> Result<String, String> {
     let names = BUILT_IN.map(|(name, _)| name).join(", ");
     let bytes = read_file(path, TEXT_BYTES_MAX)
         .map_err(|error| format!("{error}\nbuilt in are {names}"))?;
-    // Some Windows editors save text as UTF-16, which then begins with a byte order mark.
-    let decode_utf16 = |units: &[u8], unit: fn([u8; 2]) -> u16| {
-        String::from_utf16(&Vec::from_iter(
-            units.as_chunks().0.iter().copied().map(unit),
-        ))
-        .ok()
-    };
-    let text = match &bytes[..] {
-        [0xff, 0xfe, rest @ ..] => decode_utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => decode_utf16(rest, u16::from_be_bytes),
-        _ => String::from_utf8(bytes).ok(),
-    };
-    text.ok_or_else(|| "it is not UTF-8 text: save it as UTF-8".to_owned())
+    match encoding_rs::UTF_8.decode(&bytes) {
+        (text, _, false) => Ok(text.into_owned()),
+        (_, _, true) => Err("it is not UTF-8 text: save it as UTF-8".to_owned()),
+    }
 }
 
 /// Parses a workload file, and returns pairs of a key and the equivalent command-line argument. `fault` and `fail-if`

@@ -212,7 +212,7 @@ fn divergence_failure(
         .with("group", group)
         .with("index", index);
     for (node, chain) in chains.iter().filter(|(node, _)| nodes.contains(node)) {
-        let hash = chain.at(index).map(|hash| hex(&hash)).unwrap_or_default();
+        let hash = chain.at(index).map(const_hex::encode).unwrap_or_default();
         failure = failure.with("chain", format!("{hash} on node {node}"));
     }
     failure
@@ -231,11 +231,6 @@ fn no_common_index_failure(group: GroupId, members: usize, chains: &[(NodeId, Ch
         failure = failure.with("applied", progress);
     }
     failure
-}
-
-/// Formats bytes as hexadecimal digits.
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 #[cfg(test)]

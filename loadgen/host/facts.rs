@@ -1,5 +1,7 @@
 //! Collects facts about the host for a report: its kernel, cores and processor, and the disk that holds a directory.
 
+use procfs::process::MountInfo;
+use procfs::{CpuInfo, Current};
 use serde::{Deserialize, Serialize};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -38,27 +40,19 @@ pub(crate) struct Disk {
     pub(crate) fua: Option<bool>,
 }
 
-/// One line of `/proc/self/mountinfo`.
-#[derive(Debug, PartialEq, Eq)]
-struct Mount {
-    /// The device number, as `major:minor`.
-    device: String,
-    mount_point: PathBuf,
-    file_system: String,
-}
-
 impl Host {
     /// Collects the facts about this host, and about the disk that holds `directory`.
     pub(crate) fn of(directory: Option<&Path>) -> Self {
-        let cpuinfo = fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
+        let cpuinfo = CpuInfo::current().ok();
+        let model = cpuinfo.as_ref().and_then(|it| it.model_name(0));
+        let flags = cpuinfo.as_ref().and_then(|it| it.flags(0));
         let uname = rustix::system::uname();
         Self {
             kernel: uname.release().to_string_lossy().into_owned(),
             cores: std::thread::available_parallelism().map_or(1, usize::from),
-            cpu: cpuinfo_value(&cpuinfo, "model name").unwrap_or_else(|| "unknown".to_owned()),
+            cpu: model.unwrap_or("unknown").to_owned(),
             disk: directory.map(Disk::containing),
-            is_virtual: cpuinfo_value(&cpuinfo, "flags")
-                .is_some_and(|flags| flags.split(' ').any(|flag| flag == "hypervisor")),
+            is_virtual: flags.is_some_and(|it| it.contains(&"hypervisor")),
         }
     }
 }
@@ -68,14 +62,14 @@ impl Disk {
         let path = fs::canonicalize(directory).unwrap_or_else(|_| directory.to_owned());
         let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
         let mount = mount_of(&mounts, &path);
-        let queue = mount.as_ref().and_then(|mount| queue_dir_of(&mount.device));
+        let queue = mount.as_ref().and_then(|mount| queue_dir_of(&mount.majmin));
         let read = |name: &str| {
             let text = fs::read_to_string(queue.as_ref()?.join(name)).ok()?;
             Some(text.trim().to_owned())
         };
         Self {
             path: path.display().to_string(),
-            file_system: mount.map_or_else(|| "unknown".to_owned(), |mount| mount.file_system),
+            file_system: mount.map_or_else(|| "unknown".to_owned(), |mount| mount.fs_type),
             write_cache: read("write_cache"),
             fua: read("fua").map(|text| text == "1"),
         }
@@ -94,24 +88,12 @@ impl Disk {
 
 /// Returns the mount that contains `path`. `mounts` is the text of `/proc/self/mountinfo`. The longest matching mount
 /// point wins, and among equal ones the last.
-fn mount_of(mounts: &str, path: &Path) -> Option<Mount> {
+fn mount_of(mounts: &str, path: &Path) -> Option<MountInfo> {
     let candidates = mounts
         .lines()
-        .filter_map(parse_mount)
+        .flat_map(MountInfo::from_line)
         .filter(|mount| path.starts_with(&mount.mount_point));
     candidates.max_by_key(|mount| mount.mount_point.components().count())
-}
-
-/// Parses a line of `mountinfo`, such as `36 35 98:0 /root /point options - type source options`. Optional fields may
-/// precede the dash.
-fn parse_mount(line: &str) -> Option<Mount> {
-    let (before, after) = line.split_once(" - ")?;
-    let fields: Vec<&str> = before.split(' ').collect();
-    Some(Mount {
-        device: (*fields.get(2)?).to_owned(),
-        mount_point: PathBuf::from(*fields.get(4)?),
-        file_system: after.split(' ').next()?.to_owned(),
-    })
 }
 
 /// Returns the sysfs directory with the queue settings of the block device `major:minor`. For a partition, returns that
@@ -123,15 +105,6 @@ fn queue_dir_of(device: &str) -> Option<PathBuf> {
         .take(2)
         .map(|level| level.join("queue"))
         .find(|queue| queue.is_dir())
-}
-
-/// Returns the value of the first line of `cpuinfo` with the key `name`, unless that value is empty.
-fn cpuinfo_value(cpuinfo: &str, name: &str) -> Option<String> {
-    let found = cpuinfo.lines().find_map(|line| {
-        let (key, value) = line.split_once(':')?;
-        (key.trim() == name).then(|| value.trim().to_owned())
-    });
-    found.filter(|value| !value.is_empty())
 }
 
 #[cfg(test)]
@@ -152,24 +125,10 @@ mod tests {
         ] {
             let mount = mount_of(MOUNTS, Path::new(path)).expect("the root is above all");
             assert_eq!(
-                (mount.device.as_str(), mount.file_system.as_str()),
+                (mount.majmin.as_str(), mount.fs_type.as_str()),
                 (device, file_system)
             );
         }
-    }
-
-    #[test]
-    fn cpuinfo_values_are_found_by_key() {
-        let cpuinfo = "processor\t: 0\nmodel name\t: Fast 9000\nflags\t\t: fpu hypervisor\n";
-        assert_eq!(
-            cpuinfo_value(cpuinfo, "model name").as_deref(),
-            Some("Fast 9000")
-        );
-        assert_eq!(
-            cpuinfo_value(cpuinfo, "flags").as_deref(),
-            Some("fpu hypervisor")
-        );
-        assert_eq!(cpuinfo_value("model name\t:\n", "model name"), None);
     }
 
     #[test]

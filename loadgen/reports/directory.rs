@@ -183,20 +183,8 @@ pub(crate) fn wall_time() -> Duration {
 
 /// Formats seconds since the Unix epoch as `YYYYMMDD-HHMM`, in UTC. Such names sort chronologically.
 fn date_and_time(seconds: u64) -> String {
-    let (days, second_of_day) = (seconds / 86_400, seconds % 86_400);
-    // This is Howard Hinnant's algorithm `civil_from_days`. It counts days from 0000-03-01, in eras of 400 years. Its
-    // years begin in March, so that the leap day is the last day of a year.
-    let shifted = days + 719_468;
-    let (era, day_of_era) = (shifted / 146_097, shifted % 146_097);
-    let year_of_era =
-        (day_of_era - day_of_era / 1_460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let month_from_march = (5 * day_of_year + 2) / 153;
-    let day = day_of_year - (153 * month_from_march + 2) / 5 + 1;
-    let month = (month_from_march + 2) % 12 + 1;
-    let year = year_of_era + era * 400 + u64::from(month <= 2);
-    let (hour, minute) = (second_of_day / 3_600, second_of_day % 3_600 / 60);
-    format!("{year:04}{month:02}{day:02}-{hour:02}{minute:02}")
+    let time = jiff::Timestamp::from_second(seconds.cast_signed()).unwrap_or_default();
+    time.strftime("%Y%m%d-%H%M").to_string()
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@
 //! the state machine `bench` has applied, must have grown by the number that the clients counted. The replicas must
 //! agree as well.
 
-use crate::checks::agreement::{await_catch_up, check_all_groups, hex};
+use crate::checks::agreement::{await_catch_up, check_all_groups};
 use crate::failure::Failure;
 use crate::load::worker::RunTally;
 use crate::options::Run;
@@ -139,7 +139,7 @@ fn compare_replicas(
         index: agreement.index.number(),
         replicas: agreement.replicas,
         members: agreement.members,
-        effect_chain: hex(&agreement.hash),
+        effect_chain: const_hex::encode(agreement.hash),
         repeated: tally.checker.repeats_compared(),
     })
 }

@@ -1,45 +1,44 @@
 //! Reads the resource usage of processes and cores from `/proc`: processor time, memory and written bytes.
 
+use procfs::process::{Io, Schedstat, Stat, Status};
+use procfs::{FromRead, ticks_per_second};
 use rustix::thread::{CpuSet, sched_getaffinity};
 use std::fs;
 use std::time::Duration;
 
-/// The number of time units per second in `/proc` (`USER_HZ`), which is independent of the kernel's internal tick rate.
-const TICKS_PER_SECOND: u64 = 100;
-
-/// The position of the user time among the fields of `/proc/PID/stat` that follow the command name, counted from 0.
-const USER_FIELD: usize = 11;
-const SYSTEM_FIELD: usize = 12;
-
 /// Returns the processor time (user and system) of a process, given as a pid or `self`, or of the calling thread, given
 /// as `thread-self`. Returns `None` if the time cannot be read, for example because the process no longer exists.
 pub(crate) fn cpu_time(process: &str) -> Option<Duration> {
-    parse_cpu_time(&fs::read_to_string(format!("/proc/{process}/stat")).ok()?)
+    let stat = Stat::from_file(format!("/proc/{process}/stat")).ok()?;
+    Some(Duration::from_millis(
+        (stat.utime + stat.stime) * 1_000 / ticks_per_second(),
+    ))
 }
 
 /// Returns the peak resident memory of a process, in bytes.
 pub(crate) fn peak_resident_bytes(process: &str) -> Option<u64> {
-    let status = fs::read_to_string(format!("/proc/{process}/status")).ok()?;
-    field(&status, "VmHWM:").map(|kib| kib * 1_024)
+    Some(
+        Status::from_file(format!("/proc/{process}/status"))
+            .ok()?
+            .vmhwm?
+            * 1_024,
+    )
 }
 
 /// Returns how many bytes a process has written to disk.
 pub(crate) fn written_bytes(process: &str) -> Option<u64> {
-    field(
-        &fs::read_to_string(format!("/proc/{process}/io")).ok()?,
-        "write_bytes:",
+    Some(
+        Io::from_file(format!("/proc/{process}/io"))
+            .ok()?
+            .write_bytes,
     )
 }
 
 /// Returns the total time for which a thread was runnable, but had to wait for a core. `thread` names its directory in
 /// `/proc`, such as `thread-self`.
 pub(crate) fn waiting_time(thread: &str) -> Option<Duration> {
-    let text = fs::read_to_string(format!("/proc/{thread}/schedstat")).ok()?;
-    text.split(' ')
-        .nth(1)?
-        .parse()
-        .ok()
-        .map(Duration::from_nanos)
+    let times = Schedstat::from_file(format!("/proc/{thread}/schedstat")).ok()?;
+    Some(Duration::from_nanos(times.run_delay))
 }
 
 /// The cumulative times, in ticks, of the cores that the calling thread may run on.
@@ -74,7 +73,8 @@ impl CoreTimes {
         ))
     }
 
-    /// Sums the per-core lines of `/proc/stat`, for the core numbers that `is_allowed` accepts.
+    /// Sums the per-core lines of `/proc/stat`, for the core numbers that `is_allowed` accepts. `procfs` does not
+    /// give these numbers, which have gaps if a core is offline.
     fn parse(stat: &str, is_allowed: impl Fn(usize) -> bool) -> Self {
         let mut cores = Self::default();
         let lines = stat
@@ -93,22 +93,6 @@ impl CoreTimes {
     }
 }
 
-fn parse_cpu_time(stat: &str) -> Option<Duration> {
-    // The command name is in parentheses, and may itself contain spaces and parentheses. So split at the last closing
-    // parenthesis.
-    let (_, after_name) = stat.rsplit_once(") ")?;
-    let fields: Vec<&str> = after_name.split_ascii_whitespace().collect();
-    let ticks = |field: usize| fields.get(field)?.parse::<u64>().ok();
-    let ticks = ticks(USER_FIELD)? + ticks(SYSTEM_FIELD)?;
-    Some(Duration::from_millis(ticks * 1_000 / TICKS_PER_SECOND))
-}
-
-/// Finds the first line that starts with `name`, and returns the number that follows the name.
-fn field(text: &str, name: &str) -> Option<u64> {
-    let line = text.lines().find_map(|line| line.strip_prefix(name))?;
-    line.split_ascii_whitespace().next()?.parse().ok()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -119,12 +103,6 @@ mod tests {
         let cores = CoreTimes::parse(stat, |core| core == 1);
         assert_eq!(cores.shares_since(CoreTimes::default()), Some((0.5, 0.25)));
         assert_eq!(cores.shares_since(cores), None);
-    }
-
-    #[test]
-    fn cpu_time_is_parsed_after_any_command_name() {
-        let stat = "12 (a) b (c) S 1 2 3 4 5 6 7 8 9 10 250 50 0 0 20 0 1 0 99";
-        assert_eq!(parse_cpu_time(stat), Some(Duration::from_secs(3)));
     }
 
     #[test]

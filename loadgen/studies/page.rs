@@ -413,8 +413,8 @@ fn describe_setup(run: &SavedRun) -> String {
         .chain(run.node_settings.clone())
         .map(|(key, value)| markdown::code(&format!("{key}={value}")))
         .collect();
-    let command: Vec<String> = run.command.iter().map(|word| quoted(word)).collect();
-    let command = (!command.is_empty()).then(|| markdown::block("sh", &command.join(" ")) + "\n\n");
+    let command = shlex::try_join(run.command.iter().map(String::as_str)).unwrap_or_default();
+    let command = (!command.is_empty()).then(|| markdown::block("sh", &command) + "\n\n");
     format!(
         "{}* {}; {}\n* durable: {}{}\n* driver: {}\n* {}",
         command.unwrap_or_default(),
@@ -434,17 +434,6 @@ fn link_target(name: &str) -> String {
         false => format!("%{byte:02X}"),
     };
     name.bytes().map(encoded).collect()
-}
-
-/// Quotes a command-line argument for a shell, if necessary.
-fn quoted(word: &str) -> String {
-    if word
-        .chars()
-        .all(|it| it.is_alphanumeric() || "-_=/.,:".contains(it))
-    {
-        return word.to_owned();
-    }
-    format!("'{}'", word.replace('\'', "'\\''"))
 }
 
 #[cfg(test)]

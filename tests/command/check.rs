@@ -208,15 +208,23 @@ fn a_directory_that_a_start_would_refuse_is_found_where_the_node_lives() {
     margay(&start).fails_with(21, &["M118"]);
 }
 
+#[test]
+fn a_file_in_utf_16_is_read_like_any_other() {
+    let (_folder, path) = file("");
+    let units = "\u{feff}data = 'x'\r\nlog.spares = 'many'\r\n".encode_utf16();
+    std::fs::write(&path, Vec::from_iter(units.flat_map(u16::to_le_bytes))).unwrap();
+    let run = margay(&["check", "config", "-c", text(&path)]);
+    assert!(
+        run.stdout.contains("log.spares") && run.stdout.contains("many"),
+        "{run:?}"
+    );
+}
+
 /// What it would say is missing may stand in the file.
 #[test]
 fn a_file_in_another_encoding_is_named_and_nothing_is_missed_beside_it() {
     let (_folder, path) = file("");
-    let text_in_utf_16: Vec<u8> = "\u{feff}data = \"x\"\n"
-        .encode_utf16()
-        .flat_map(u16::to_le_bytes)
-        .collect();
-    std::fs::write(&path, text_in_utf_16).expect("it is writable");
+    std::fs::write(&path, b"data = \"caf\xe9\"\n").expect("it is writable");
     let run = margay(&["check", "config", "-c", text(&path)]);
     assert_eq!(run.exit, 3, "{run:?}");
     assert!(run.stdout.contains("save it as UTF-8"), "{run:?}");

@@ -122,7 +122,7 @@ fn what_people_type_gets_its_true_cause() {
         ("security.ca = '~/ca.crt'", 10, "nothing expands"),
         ("profile = 'vm'", 10, "--profile"),
         ("election_timeout = '1s'", 10, "config set election_timeout"),
-        ("listen = \u{201c}127.0.0.1:1\u{201d}", 10, "curly quotes"),
+        ("listen = \u{201c}127.0.0.1:1\u{201d}", 10, "must be quoted"),
         ("shards.cores = '8-8'\nsecurity.admin = 'root, ops'", 0, ""),
     ] {
         let (_folder, path) = file(&format!("data = 'nowhere'\n{line}\n"));

@@ -106,7 +106,7 @@ fn variables_and_yaml_give_the_same_file_which_waits_for_the_import() {
         "cluster.nodes = \"10.0.0.1:7400,10.0.0.2:7400\"",
         "etcd.listen = \"10.0.0.1:2379,127.0.0.1:2379\"",
         "etcd.create = false",
-        "'--key-file=/a b.key' --trusted-ca-file=/ca.crt --tls-min-version=TLS1.2 --client-cert-auth",
+        "--key-file='/a b.key' --trusted-ca-file=/ca.crt --tls-min-version=TLS1.2 --client-cert-auth",
         "# snapshot-count has no equivalent",
         "no equivalent for http://127.0.0.1:4001",
     ] {
@@ -174,7 +174,7 @@ fn an_etcd_that_listens_everywhere_keeps_ipv6() {
     let made = from_etcd(folder.path(), settings, &[]);
     for words in [
         "etcd.listen = \"[::]:2379,[::1]:4001\"",
-        "--listen-metrics=[::]:2381",
+        "--listen-metrics='[::]:2381'",
         "cluster.nodes = \"[fd00::1]:7400\"",
     ] {
         assert!(made.succeeds().contains(words), "{words}: {made:?}");

@@ -202,7 +202,7 @@ fn what_is_printed_can_be_given_back() {
         assert_eq!(found.succeeds(), row[3]);
     }
     let first = shell.run(&["kv", "list", "kv", "--limit", "1"]);
-    first.fails_with(0, &[r"--escaped --after='C:\new'"]);
+    first.fails_with(0, &[r#"--escaped --after="C:\\new""#]);
 
     shell
         .run(&["kv", "put", "kv", "--hex", "61", "00ff"])
@@ -431,7 +431,7 @@ fn a_keyspace_has_the_options_that_were_typed_and_shows_them() {
         shell.run(&[&create[..], &[options]].concat())
     };
     create("state_bytes=1KiB").fails_with(3, &["M123", "state_bytes_max=2GiB"]);
-    create("state_bytes_max=1K").fails_with(3, &["M123", "1KiB"]);
+    create("state_bytes_max=1K").fails_with(3, &["M123", "64MiB"]);
     create("state_bytes_max=1KiB").succeeds();
     create("state_bytes_max=1024").succeeds();
     create("state_bytes_max=2KiB").fails_with(5, &["with other settings", "keyspace show small"]);

@@ -92,8 +92,6 @@ const CONFINED: [Confined; 13] = [
             // `--start-at`, by which generators on several hosts begin together.
             "loadgen/plan/part.rs",
             "src/command/terminal/quantity.rs",
-            // `cluster.found_until`, which only permits a bootstrap.
-            "src/node/config/services.rs",
             "src/tls/certificate.rs",
         ],
         reason: WALL_CLOCK,

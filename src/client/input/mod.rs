@@ -12,5 +12,5 @@ mod time;
 pub use endpoint::{Endpoint, PORT};
 pub use file::{REPORT_BYTES_MAX, TEXT_BYTES_MAX, read_file};
 pub use rate::rate;
-pub use size::size;
+pub use size::{exact_size, size};
 pub use time::time;

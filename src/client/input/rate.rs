@@ -1,7 +1,5 @@
 //! Parses rates as users write them: `5000`, `200k`, `1.5M`, `10_000/s`.
 
-use super::size::scale_exactly;
-
 /// Units and their factors.
 const UNITS: [(&str, u64); 4] = [("k", 1_000), ("K", 1_000), ("M", 1_000_000), ("", 1)];
 
@@ -20,6 +18,30 @@ pub fn rate(text: &str) -> Result<u64, String> {
         .find_map(|(unit, factor)| Some((text.strip_suffix(*unit)?, *factor)));
     let (number, factor) = unit.unwrap_or((text, 1));
     scale_exactly(number.trim_end(), factor).ok_or_else(|| INVALID_RATE.to_owned())
+}
+
+/// Multiplies the decimal `number` by `factor`. Returns `None` if `number` is malformed, if the computation overflows,
+/// or if the product is not a whole number.
+fn scale_exactly(number: &str, factor: u64) -> Option<u64> {
+    let digits = number.replace('_', "");
+    let (whole, fraction) = digits.split_once('.').unwrap_or((&digits, "0"));
+    let is_number = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
+    if !is_number(whole) || !is_number(fraction) {
+        return None;
+    }
+    let fraction = fraction.trim_end_matches('0');
+    let denominator = 10_u64.checked_pow(u32::try_from(fraction.len()).ok()?)?;
+    let scaled_fraction = match fraction {
+        "" => 0,
+        digits => digits.parse::<u64>().ok()?.checked_mul(factor)?,
+    };
+    if !scaled_fraction.is_multiple_of(denominator) {
+        return None;
+    }
+    let whole: u64 = whole.parse().ok()?;
+    whole
+        .checked_mul(factor)?
+        .checked_add(scaled_fraction / denominator)
 }
 
 #[cfg(test)]

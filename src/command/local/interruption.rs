@@ -22,7 +22,7 @@ static EXITS_ON_SIGNAL: LazyLock<Arc<AtomicBool>> = LazyLock::new(|| Arc::new(tr
 /// process ignores gets no handler.
 pub(crate) fn exit_on_signals_as_init() {
     for signal in [SIGINT, SIGTERM] {
-        if getpid().is_init() && !is_ignored(signal) {
+        if getpid().is_init() && !margay_node::runtime::is_signal_ignored(signal) {
             exit_on_signal_if(signal, &EXITS_ON_SIGNAL).expect("it can be caught");
         }
     }
@@ -46,14 +46,6 @@ pub(crate) fn catch_first_signal(is_signalled: &Arc<AtomicBool>) -> io::Result<(
     }
     disable_default_exit();
     Ok(())
-}
-
-/// Returns whether this process ignores the signal, as it does for SIGHUP under `nohup`.
-pub(crate) fn is_ignored(signal: i32) -> bool {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    let mask = mask.and_then(|it| u64::from_str_radix(it.trim(), 16).ok());
-    mask.is_some_and(|it| it & (1 << (signal - 1)) != 0)
 }
 
 /// Registers a handler that ends the process if `condition` is true when `signal` arrives. Process 1 exits explicitly,

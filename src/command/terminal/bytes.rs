@@ -112,7 +112,7 @@ impl ByteFormat {
         let text = std::str::from_utf8(bytes).ok().filter(|_| !self.hex);
         JsonBytes {
             text: text.map(str::to_owned),
-            hex: text.is_none().then(|| hex(bytes)),
+            hex: text.is_none().then(|| const_hex::encode(bytes)),
         }
     }
 
@@ -120,7 +120,7 @@ impl ByteFormat {
     /// UTF-8, and control or invisible characters are escaped.
     pub(crate) fn line(self, bytes: &[u8]) -> String {
         if self.hex {
-            return hex(bytes);
+            return const_hex::encode(bytes);
         }
         let mut line = String::new();
         for piece in bytes.utf8_chunks() {
@@ -206,13 +206,7 @@ fn escaped(byte: u8) -> String {
 
 /// Parses exactly two hexadecimal digits.
 fn parse_hex_byte(digits: &[u8]) -> Option<u8> {
-    let [high, low] = digits else { return None };
-    let value = |digit: &u8| char::from(*digit).to_digit(16);
-    u8::try_from(value(high)? * 16 + value(low)?).ok()
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+    const_hex::decode_to_array(digits).ok().map(|[byte]| byte)
 }
 
 #[cfg(test)]

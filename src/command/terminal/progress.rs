@@ -4,30 +4,33 @@
 use super::console::Console;
 use super::quantity::time;
 use super::text::text_for;
-use super::wait_notes::{self, CLEAR_LINE};
-use std::io::{Write, stderr};
+use super::wait_notes;
+use indicatif::{ProgressBar, ProgressStyle};
+use std::io::stderr;
 use std::time::Duration;
 
-/// The width of the bar, in characters.
-const BAR_COLUMNS: u64 = 20;
-/// The maximum width of the line with the bar, in characters. A line that wraps could not be redrawn in place.
-const LINE_COLUMNS_MAX: usize = 79;
+/// The layout of the bar. The text is cut at the width of the terminal.
+const BAR_TEMPLATE: &str = "[{bar:20}] {wide_msg}";
 /// The minimum time before the first plain line, and between two plain lines.
 const PLAIN_LINE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The progress display of one task. Dropping it erases the bar.
 pub(crate) struct Progress<'a> {
     console: &'a Console,
+    /// The bar, unless standard error cannot be redrawn.
+    bar: Option<ProgressBar>,
     /// The text of the last plain line, and the elapsed time at which it was printed.
     last_printed: (String, Duration),
 }
 
 impl<'a> Progress<'a> {
     pub(crate) fn new(console: &'a Console) -> Self {
-        let last_printed = Default::default();
+        let style = ProgressStyle::with_template(BAR_TEMPLATE).expect("the template is valid");
+        let bar = || ProgressBar::new(1_000).with_style(style.progress_chars("#-"));
         Self {
             console,
-            last_printed,
+            bar: console.can_redraw().then(bar),
+            last_printed: Default::default(),
         }
     }
 
@@ -35,16 +38,10 @@ impl<'a> Progress<'a> {
     pub(crate) fn show(&mut self, elapsed: Duration, permille: u64, text: &str) {
         let line = line(elapsed, permille.min(1_000), text);
         wait_notes::set_subject(text);
-        if self.console.can_redraw() {
+        if let Some(bar) = &self.bar {
             let _printing = wait_notes::suspend();
-            let filled_columns = permille.min(1_000) * BAR_COLUMNS / 1_000;
-            let bar = (0..BAR_COLUMNS).map(|at| if at < filled_columns { '#' } else { '-' });
-            let line = format!("[{}] {line}", bar.collect::<String>());
-            let line: String = text_for(&stderr(), &line)
-                .chars()
-                .take(LINE_COLUMNS_MAX)
-                .collect();
-            let _ = write!(stderr(), "{CLEAR_LINE}{line}");
+            bar.set_message(text_for(&stderr(), &line).into_owned());
+            bar.set_position(permille);
         } else if elapsed >= self.last_printed.1 + PLAIN_LINE_INTERVAL
             && text != self.last_printed.0
         {
@@ -53,15 +50,11 @@ impl<'a> Progress<'a> {
         }
     }
 
-    /// Erases the bar, and prints `text` as a line that stays on the screen.
+    /// Prints `text` as a line that stays on the screen, above the bar.
     pub(crate) fn note(&self, text: &str) {
-        self.clear();
-        self.console.note(text);
-    }
-
-    fn clear(&self) {
-        if self.console.can_redraw() {
-            let _ = write!(stderr(), "{CLEAR_LINE}");
+        match &self.bar {
+            Some(bar) => bar.suspend(|| self.console.note(text)),
+            None => self.console.note(text),
         }
     }
 }
@@ -69,7 +62,6 @@ impl<'a> Progress<'a> {
 impl Drop for Progress<'_> {
     fn drop(&mut self) {
         wait_notes::clear_subject();
-        self.clear();
     }
 }
 

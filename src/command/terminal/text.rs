@@ -8,15 +8,8 @@ use std::io::IsTerminal;
 /// Decodes a file as UTF-8 with an optional byte order mark, or as UTF-16 with a byte order mark. Returns `None` if the
 /// bytes are invalid.
 pub(crate) fn decode_text(bytes: &[u8]) -> Option<String> {
-    let decode_utf16 = |units: &[u8], unit: fn([u8; 2]) -> u16| match units.as_chunks() {
-        (units, []) => String::from_utf16(&Vec::from_iter(units.iter().copied().map(unit))).ok(),
-        _ => None,
-    };
-    match bytes {
-        [0xff, 0xfe, rest @ ..] => decode_utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => decode_utf16(rest, u16::from_be_bytes),
-        [0xef, 0xbb, 0xbf, rest @ ..] | rest => String::from_utf8(rest.to_vec()).ok(),
-    }
+    let (text, _, is_invalid) = encoding_rs::UTF_8.decode(bytes);
+    (!is_invalid).then(|| text.into_owned())
 }
 
 /// Returns `text` as it may be written to `stream`. Text can contain stored bytes, such as a name or a machine's error

@@ -13,9 +13,6 @@ use std::path::Path;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
-/// The typographic quotes that word processors substitute for straight quotes.
-const CURLY_QUOTES: [char; 5] = ['\u{2018}', '\u{2019}', '\u{201c}', '\u{201d}', '\u{201e}'];
-
 /// One key of a TOML file, with its value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Entry {
@@ -50,8 +47,12 @@ pub(super) fn entries(
         let line = line(toml, error.span().map_or(0, |span| span.start));
         // The parser may report several errors for one mistake.
         if error_lines.last() != Some(&line) {
-            let text = toml.lines().nth(line - 1).unwrap_or_default();
-            let reason = pasting_mistake(text).unwrap_or_else(|| error.message().to_owned());
+            // The escapes of `Debug` reveal a no-break space, or another character that the eye cannot find.
+            let rest = error.span().and_then(|span| toml.get(span.start..));
+            let reason = match rest.and_then(|it| it.split([' ', '\r', '\n']).next()) {
+                Some(text) if !text.is_ascii() => format!("{}: {text:?}", error.message()),
+                Some(_) | None => error.message().to_owned(),
+            };
             reader.report_malformed(line, reason);
             error_lines.push(line);
         }
@@ -76,7 +77,10 @@ pub(super) fn read(path: impl AsRef<Path>) -> io::Result<String> {
     {
         return Err(io::Error::other("it is larger than 1 MiB"));
     }
-    String::from_utf8(bytes).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
+    match encoding_rs::UTF_8.decode(&bytes) {
+        (text, _, false) => Ok(text.into_owned()),
+        (_, _, true) => Err(io::ErrorKind::InvalidData.into()),
+    }
 }
 
 /// Returns the problem for a file that could not be read.
@@ -88,44 +92,6 @@ pub(super) fn unreadable_file(name: &str, error: &io::Error) -> Problem {
             .remedy("save it as UTF-8");
     }
     problem.reason(error)
-}
-
-/// Returns an explanation if `line` looks as if it was damaged by copying it from a web page, a chat or a word
-/// processor. Such a line often seems correct to the eye, so a parser's own error message does not help.
-///
-/// Detects Markdown code fences, curly quotes, and special or invisible spaces. A `#` comment is not checked. Quoted
-/// text is checked only for curly quotes.
-#[must_use]
-pub fn pasting_mistake(line: &str) -> Option<String> {
-    if ["```", "~~~"].iter().any(|it| line.trim().starts_with(it)) {
-        return Some("the line is a Markdown code fence: remove it".to_owned());
-    }
-    let mut open_quote = None;
-    for (column, character) in (1..).zip(line.trim_start_matches('\u{feff}').chars()) {
-        let name = match character {
-            '#' if open_quote.is_none() => break,
-            '"' | '\'' if open_quote.is_none_or(|it| it == character) => {
-                open_quote = open_quote.xor(Some(character));
-                continue;
-            }
-            // Checked inside quoted text too, because a word processor may have changed only the closing quote.
-            _ if CURLY_QUOTES.contains(&character) => {
-                return Some("the line has curly quotes: write straight ones".to_owned());
-            }
-            _ if open_quote.is_some() || character.is_ascii() => continue,
-            '\u{a0}' | '\u{2007}' | '\u{202f}' => "a no-break space",
-            '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{2060}' | '\u{feff}' => {
-                "an invisible character"
-            }
-            _ if character.is_whitespace() => "a special space",
-            _ => continue,
-        };
-        let code = u32::from(character);
-        return Some(format!(
-            "the line has {name} (U+{code:04X}) in column {column}: remove it, or type an ordinary space"
-        ));
-    }
-    None
 }
 
 /// Flattens the tables of one TOML file into entries.
@@ -239,14 +205,13 @@ mod tests {
     }
 
     #[test]
-    fn the_error_names_the_pasting_mistake() {
+    fn the_error_shows_a_character_that_was_pasted_by_mistake() {
         for (toml, cause) in [
-            ("a =\u{a0}1", "no-break space (U+00A0) in column 4"),
-            ("\u{a0}\u{a0}a = 1", "no-break space"),
-            ("a = '#'\u{202f}", "no-break space"),
-            ("a\u{200b} = 1", "invisible character (U+200B)"),
-            ("```toml\na = 1\n```", "Markdown code fence"),
-            ("a = \u{201c}b\u{201d}", "curly quotes"),
+            ("a =\u{a0}1", r"\u{a0}"),
+            ("\u{a0}\u{a0}a = 1", r"\u{a0}"),
+            ("a = '#'\u{202f}", r"\u{202f}"),
+            ("a\u{200b} = 1", r"\u{200b}"),
+            ("a = \u{201c}b\u{201d}", "\u{201c}"),
         ] {
             let (_, problems) = read(toml);
             let names_cause =
@@ -256,7 +221,6 @@ mod tests {
                 "{problems:?}"
             );
         }
-        assert_eq!(pasting_mistake("a = 'b\u{a0}c' d #\u{a0}\u{201c}"), None);
     }
 
     #[test]

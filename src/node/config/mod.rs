@@ -44,7 +44,6 @@ mod value;
 pub use cores::Cores;
 pub use expectation::{Condition, Expectation, Severity};
 pub use fact::Fact;
-pub use file::pasting_mistake;
 pub use io::{DirectIo, Driver};
 pub use layers::{Layers, ProfileOverride};
 pub use problem::{Problem, Problems, Subject};

@@ -11,8 +11,6 @@ use super::security::missing_value;
 use super::setting::{self, NONE, Setting};
 use super::value;
 use core::net::SocketAddr;
-use std::time::UNIX_EPOCH;
-use toml::value::{Datetime, Offset};
 
 /// The settings `cluster.*`, for founding a cluster. Nodes that do not belong to a cluster use them to create a new
 /// one. Present only if `cluster.nodes` is set.
@@ -142,16 +140,8 @@ fn parse_timestamp(_: &Setting, text: &str) -> Result<Option<u64>, String> {
 /// Parses a TOML offset date-time into seconds since 1970. A time without an offset is rejected, because the hosts may
 /// be in different time zones.
 fn unix_seconds(text: &str) -> Option<u64> {
-    let parsed: Datetime = text.parse().ok()?;
-    let (date, time) = (parsed.date?, parsed.time?);
-    let offset_minutes = match parsed.offset? {
-        Offset::Z => 0,
-        Offset::Custom { minutes } => i64::from(minutes),
-    };
-    let (hour, minute, second) = (time.hour, time.minute, time.second.unwrap_or(0));
-    let local = humantime::parse_rfc3339(&format!("{date}T{hour:02}:{minute:02}:{second:02}Z"));
-    let local_seconds = local.ok()?.duration_since(UNIX_EPOCH).ok()?.as_secs();
-    local_seconds.checked_add_signed(-60 * offset_minutes)
+    let time: jiff::Timestamp = text.parse().ok()?;
+    time.as_second().try_into().ok()
 }
 
 /// Parses a comma-separated list of socket addresses. Returns an empty list for `off`.

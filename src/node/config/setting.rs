@@ -6,14 +6,6 @@
 
 use std::fmt;
 
-/// The units of sizes, largest first.
-const UNITS: [(&str, u64); 4] = [
-    ("GiB", 1 << 30),
-    ("MiB", 1 << 20),
-    ("KiB", 1 << 10),
-    ("", 1),
-];
-
 /// The minimum and maximum of a numeric setting, both inclusive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Range {
@@ -45,18 +37,9 @@ impl Range {
     pub fn format_bounds(self) -> [String; 2] {
         match self {
             Self::Count(min, max) => [min, max].map(|count| count.to_string()),
-            Self::Bytes(min, max) => [min, max].map(format_size),
+            Self::Bytes(min, max) => [min, max].map(super::size::exact_size),
         }
     }
-}
-
-/// Formats a size in the largest unit that divides it.
-fn format_size(bytes: u64) -> String {
-    let unit = UNITS
-        .iter()
-        .find(|(_, factor)| bytes.is_multiple_of(*factor));
-    let (suffix, factor) = unit.expect("every size is a multiple of one byte");
-    format!("{}{suffix}", bytes / factor)
 }
 
 /// Formats the range as in `4MiB..1GiB`.
@@ -493,13 +476,6 @@ pub(super) fn find(key: &str) -> Option<&'static Setting> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_size_is_shown_in_the_largest_unit_that_fits() {
-        for (bytes, text) in [(1, "1"), (4096, "4KiB"), (5 << 20, "5MiB")] {
-            assert_eq!(format_size(bytes), text);
-        }
-    }
 
     #[test]
     fn the_unit_is_combined_with_the_range() {

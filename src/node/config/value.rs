@@ -89,16 +89,7 @@ pub(super) fn bandwidth(setting: &Setting, text: &str) -> Result<Option<u64>, St
     {
         return Err("that may mean bits: write the bytes of a second, such as 125MB".to_owned());
     }
-    // Read MB as 1,000,000 bytes, as cloud providers do. If the user meant MiB, the limit is about 5% too low, which is
-    // harmless.
-    let bytes = match text
-        .strip_suffix("MB")
-        .and_then(|it| it.trim().parse::<u64>().ok())
-    {
-        Some(millions) => millions.saturating_mul(1_000_000),
-        None => size(text)?,
-    };
-    check_range(setting, bytes).map(Some)
+    check_range(setting, size(text)?).map(Some)
 }
 
 /// Parses a memory limit in bytes. Returns `None` for `auto`.

@@ -2,8 +2,9 @@
 
 use margay_engine::shard::{Clock, ThreadTime};
 use nix::sys::resource::{UsageWho, getrusage};
+use procfs::FromRead;
+use procfs::process::Schedstat;
 use rustix::time::{ClockId, clock_gettime};
-use std::fs;
 use std::time::Duration;
 
 /// A clock whose `now_ns` reads `CLOCK_BOOTTIME`. That time never goes backwards, and keeps running while the process
@@ -16,13 +17,10 @@ impl Clock for BootClock {
         read_ns(ClockId::Boottime)
     }
 
-    /// Returns the total time that this thread has waited for a processor, in nanoseconds. This is the second number in
-    /// the thread's `schedstat` file. Returns 0 if the kernel does not provide the file.
+    /// Returns the total time that this thread has waited for a processor, in nanoseconds. Returns 0 if the kernel
+    /// does not provide it.
     fn waited_ns(&self) -> u64 {
-        let schedstat = fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();
-        let mut numbers = schedstat.split_whitespace();
-        let waited = numbers.nth(1).and_then(|text| text.parse().ok());
-        waited.unwrap_or(0)
+        Schedstat::from_file("/proc/thread-self/schedstat").map_or(0, |it| it.run_delay)
     }
 
     /// Returns the CPU time of this thread, and the number of times that it has slept. In a virtual machine, the CPU

@@ -44,7 +44,7 @@ pub use host::helper_cores::{HelperCores, avoid_shard_cores};
 pub use host::lock_marker::is_lock_marker;
 pub use host::placement::{HostCores, physical_core};
 pub use host::placement::{ShardPlacement, allowed_cores, parse_core_list};
-pub use host::signal::Signals;
+pub use host::signal::{Signals, is_signal_ignored};
 pub use host::{disk_probe, huge_pages, resource_limits};
 pub use kernel::buffers::ReceiveBufferSizes;
 pub(crate) use kernel::listener::bind;

@@ -1,5 +1,7 @@
 //! Explains why io_uring is not available, and what an administrator can do about it.
 
+use procfs::FromRead;
+use procfs::process::Status;
 use rustix::io::Errno;
 use std::fmt;
 use std::fs;
@@ -22,15 +24,12 @@ impl UringRefusal {
     /// Records a failed system call, and reads the settings of the host that could have caused the failure.
     pub(crate) fn new(syscall: &'static str, error: &io::Error) -> Self {
         let disabled_sysctl = fs::read_to_string("/proc/sys/kernel/io_uring_disabled").ok();
-        let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-        let seccomp = status
-            .lines()
-            .find_map(|line| line.strip_prefix("Seccomp:"));
+        let status = Status::from_file("/proc/self/status");
         Self {
             syscall,
             error: Errno::from_io_error(error).unwrap_or(Errno::IO),
             disabled_sysctl: disabled_sysctl.and_then(|text| text.trim().parse().ok()),
-            has_seccomp_filter: seccomp.is_some_and(|mode| mode.trim() != "0"),
+            has_seccomp_filter: status.is_ok_and(|it| it.seccomp > Some(0)),
         }
     }
 

@@ -6,7 +6,7 @@ use margay_types::mutant::{self, Mutant};
 use margay_types::{Index, ReplicaNumber, Term};
 
 /// The kind of a log entry. The discriminant is stored in the header of the entry's record on disk.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, num_enum::TryFromPrimitive)]
 #[repr(u8)]
 pub enum EntryKind {
     /// The first entry of a term. Committing it also commits the entries of earlier terms (thesis 3.6.2).
@@ -40,22 +40,8 @@ pub enum EntryKind {
 impl EntryKind {
     /// Returns the kind with this number, or `None` if the number is unknown.
     #[must_use]
-    pub const fn from_number(number: u8) -> Option<Self> {
-        Some(match number {
-            1 => Self::NoOp,
-            2 => Self::Configuration,
-            3 => Self::CommandPlain,
-            4 => Self::CommandKeeping,
-            5 => Self::Open,
-            6 => Self::Close,
-            7 => Self::Expire,
-            8 => Self::Refresh,
-            9 => Self::Tick,
-            10 => Self::Skip,
-            11 => Self::Checkpoint,
-            12 => Self::Settings,
-            _ => return None,
-        })
+    pub fn from_number(number: u8) -> Option<Self> {
+        Self::try_from(number).ok()
     }
 
     /// Returns whether the entry is a client's command. Each command consumes one sequence number of its session.
@@ -108,7 +94,7 @@ pub struct EntryView<'a> {
 ///
 /// A replica stops counting if it has lost data, for example because its disk was rolled back to an older state. It
 /// also stops counting if its log has diverged from another member's. `agreement/fence.rs` describes the transitions.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, num_enum::TryFromPrimitive)]
 #[repr(u16)]
 pub enum Standing {
     /// The replica counts towards quorums as usual.
@@ -133,13 +119,8 @@ impl Standing {
 
     /// Returns the standing with this number, or `None` if the number is unknown.
     #[must_use]
-    pub const fn from_number(number: u16) -> Option<Self> {
-        Some(match number {
-            0 => Self::Intact,
-            1 => Self::Fenced,
-            2 => Self::Split,
-            _ => return None,
-        })
+    pub fn from_number(number: u16) -> Option<Self> {
+        Self::try_from(number).ok()
     }
 
     /// Returns whether the replica counts towards quorums as usual.

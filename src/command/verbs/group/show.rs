@@ -189,7 +189,7 @@ impl Member {
             checkpoint: status.map(|status| status.checkpoint.number()),
             silent_ms: member.silent_ms,
             chain_index: chain.map(|link| link.index.number()),
-            chain: chain.map(|link| hexadecimal(&link.hash)),
+            chain: chain.map(|link| const_hex::encode(link.hash)),
             stopped: status.and_then(|status: &GroupStatus| status.stopped.clone()),
             rebuilding_at: kept.and_then(|it| it.rebuilding_at),
             lost_entries: kept.map(|it| it.lost.clone()).unwrap_or_default(),
@@ -208,10 +208,6 @@ const fn role_label(role: ReplicaRole) -> &'static str {
         ReplicaRole::Candidate => "candidate",
         ReplicaRole::Leader => "leader",
     }
-}
-
-fn hexadecimal(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 fn text(report: &Report) -> String {

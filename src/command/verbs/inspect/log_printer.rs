@@ -10,10 +10,9 @@
 //! Each row of the table is self-contained, so that `grep` can find a group, a batch or damaged records.
 
 use super::data_directory::{DataDirectory, LogDirectory};
-use super::manifest_view::{
-    SegmentView, counted, format_size, or_dash, segment_name, segment_table,
-};
+use super::manifest_view::{SegmentView, counted, or_dash, segment_name, segment_table};
 use super::verdict::segments;
+use crate::terminal::rough_size;
 use crate::terminal::{Envelope, Output};
 use margay_engine::admin::recovery::format_entries;
 use margay_engine::storage::directory::RunClass;
@@ -236,7 +235,7 @@ fn detail(content: &Content) -> String {
             }
         }
         Content::Recollections(_) => "what the other members promised".to_owned(),
-        Content::Accepted => "an operator keeps what is left".to_owned(),
+        Content::Accepted => "an operator has accepted the loss of data".to_owned(),
         Content::Recovered(number) => format!("recovery {number} of the group"),
         Content::Head(head) => format!(
             "replica {}, last entry of term {}, checkpoint {}",
@@ -247,7 +246,7 @@ fn detail(content: &Content) -> String {
         Content::Pointer(pointer) => format!(
             "{} of {}, entries freed up to {}",
             counted(pointer.chunk_count as usize, "chunk", "chunks"),
-            format_size(pointer.stream_bytes),
+            rough_size(pointer.stream_bytes),
             pointer.floor.index
         ),
         Content::Relocated(found) if found.is_empty() => "no intact entry".to_owned(),
@@ -303,7 +302,7 @@ impl<W: Write> LogPrinter<W> {
         match self.output_format {
             Output::Table => {
                 let count = counted(head.segments.len(), "segment", "segments");
-                let size = format_size(head.segment_bytes);
+                let size = rough_size(head.segment_bytes);
                 let LogHead { log, directory, .. } = head;
                 writeln!(self.out, "\nlog {log}   {directory}   {count} of {size}")?;
                 writeln!(self.out, "{}\n", segment_table(&head.segments))?;

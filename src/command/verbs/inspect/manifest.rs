@@ -5,9 +5,10 @@
 use super::data_directory::{DataDirectory, LogDirectory};
 use super::data_option::DataOption;
 use super::manifest_view::{
-    CopiesView, SegmentView, counted, format_size, manifest_failure, or_dash, segment_table,
+    CopiesView, SegmentView, counted, manifest_failure, or_dash, segment_table,
 };
 use super::table_view::TableView;
+use crate::terminal::rough_size;
 use crate::terminal::{Console, Globals, Outcome};
 use clap::Args;
 use margay_engine::codes::Exit;
@@ -153,7 +154,7 @@ impl NodeView {
                 "shards",
                 format!("{}, placement {}", self.shard_count, self.placement_epoch),
             ),
-            ("last process life", boot_id),
+            ("last boot id", boot_id),
             ("election timeout", timeout),
             (
                 "groups",
@@ -186,7 +187,7 @@ impl LogView {
             Some(bytes) => format!(
                 "{} of {}",
                 counted(self.segments.len(), "segment", "segments"),
-                format_size(bytes)
+                rough_size(bytes)
             ),
             None => "segments unknown".to_owned(),
         };

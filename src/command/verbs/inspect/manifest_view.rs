@@ -128,7 +128,7 @@ impl SegmentView {
             is_full: entry.full.is_some(),
             first_batch: entry.full.map(|full| full.first_sequence),
             last_batch: entry.full.map(|full| full.last_sequence),
-            last_hash: entry.full.map(|full| hex(&full.last_hash.0)),
+            last_hash: entry.full.map(|full| const_hex::encode(full.last_hash.0)),
         }
     }
 
@@ -211,18 +211,6 @@ pub(super) fn segment_name(number: u32) -> String {
     format!("{number:08}")
 }
 
-/// Formats a size in the largest of GiB, MiB, KiB and bytes that divides it exactly.
-pub(super) fn format_size(bytes: u64) -> String {
-    const UNITS: [(u64, &str); 3] = [(1 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, "KiB")];
-    let unit = UNITS
-        .into_iter()
-        .find(|(unit, _)| bytes > 0 && bytes.is_multiple_of(*unit));
-    match unit {
-        Some((unit, name)) => format!("{} {name}", bytes / unit),
-        None => format!("{bytes} bytes"),
-    }
-}
-
 /// Formats an inclusive range, such as `5` or `5 to 7`.
 pub(super) fn format_range(first: u64, last: u64) -> String {
     if first == last {
@@ -248,10 +236,6 @@ pub(super) fn or_dash<T: ToString>(value: Option<T>) -> String {
 fn file_name(path: &Path) -> String {
     let name = path.file_name().unwrap_or_default();
     name.to_string_lossy().into_owned()
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 #[cfg(test)]
@@ -308,14 +292,5 @@ mod tests {
         manifest.copies_agree = false;
         let view = CopiesView::of(&manifest);
         assert_eq!(view.copies.map(|copy| copy.state), ["counts", "stale"]);
-    }
-
-    #[test]
-    fn sizes_use_the_largest_exact_unit() {
-        assert_eq!(format_size(8 << 20), "8 MiB");
-        assert_eq!(format_size(65_536), "64 KiB");
-        assert_eq!(format_size(1 << 31), "2 GiB");
-        assert_eq!(format_size(1000), "1000 bytes");
-        assert_eq!(format_size(0), "0 bytes");
     }
 }

@@ -7,9 +7,8 @@
 //! *Kept entries* are log entries that a state machine retains as part of its state, so its checkpoint depends on them.
 
 use super::data_directory::LogDirectory;
-use super::manifest_view::{
-    CopiesView, SegmentView, counted, format_range, format_size, or_dash, segment_name,
-};
+use super::manifest_view::{CopiesView, SegmentView, counted, format_range, or_dash, segment_name};
+use crate::terminal::rough_size;
 use crate::terminal::table;
 use margay_engine::admin::recovery::format_entries;
 use margay_engine::storage::EntryId;
@@ -220,7 +219,7 @@ impl LogView {
         format!(
             "segments   {} of {}, {} with batches",
             self.segments.len(),
-            format_size(self.segment_bytes.unwrap_or_default()),
+            rough_size(self.segment_bytes.unwrap_or_default()),
             with_batches.count()
         )
     }

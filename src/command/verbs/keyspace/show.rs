@@ -114,10 +114,7 @@ impl Show {
             machine: keyspace.machine.clone(),
             machine_version: keyspace.machine_version,
             options: decoded,
-            options_hex: options.map(|options| {
-                let digits = options.iter().map(|byte| format!("{byte:02x}"));
-                digits.collect()
-            }),
+            options_hex: options.map(const_hex::encode),
             spread: groups.iter().filter(|group| group.slot_count > 0).count() > 1,
             groups,
             usage,

@@ -6,6 +6,8 @@
 //! PID namespace. Signals are sent through a file descriptor of `/proc/PID`, so they never reach an unrelated process
 //! that has reused an id.
 
+use procfs::process::Stat;
+use procfs::{FromRead, ProcResult};
 use rustix::io::Errno;
 use rustix::process::{Signal, pidfd_send_signal};
 use std::fs::{self, File};
@@ -67,8 +69,7 @@ impl ProcessTree {
 
 impl Process {
     pub(super) fn current() -> io::Result<Self> {
-        let line = fs::read("/proc/self/stat")?;
-        Self::parse(&line).ok_or_else(|| io::Error::other("/proc/self/stat is malformed"))
+        Self::read("/proc/self/stat").map_err(io::Error::other)
     }
 
     /// Sends a signal to the process. Fails if the process still exists and may not be signalled.
@@ -88,25 +89,20 @@ impl Process {
     }
 
     fn read_stat(id: u64) -> Option<Self> {
-        Self::parse(&fs::read(format!("/proc/{id}/stat")).ok()?)
+        Self::read(&format!("/proc/{id}/stat")).ok()
     }
 
-    /// Parses `/proc/PID/stat`. The fields are numbered as in proc_pid_stat(5). Field 2 is the command name, which may
-    /// contain any bytes, including spaces and parentheses.
-    fn parse(line: &[u8]) -> Option<Self> {
-        let line = String::from_utf8_lossy(line);
-        let (id, rest) = (line.split_once(' ')?.0, line.rsplit_once(") ")?.1);
-        let fields: Vec<&str> = rest.split(' ').collect();
-        let number = |field: usize| fields.get(field - 3)?.parse::<u64>().ok();
-        Some(Self {
-            id: id.parse().ok()?,
-            parent: number(4)?,
-            group: number(5)?,
-            session: number(6)?,
-            start_ticks: number(22)?,
-            // If only the main thread has ended, the state is also that of a zombie. So check the number of threads
-            // (field 20) too.
-            has_ended: rest.starts_with(['Z', 'X']) && number(20)? <= 1,
+    fn read(path: &str) -> ProcResult<Self> {
+        let stat = Stat::from_file(path)?;
+        let id = |number: i32| u64::from(number.unsigned_abs());
+        Ok(Self {
+            id: id(stat.pid),
+            parent: id(stat.ppid),
+            group: id(stat.pgrp),
+            session: id(stat.session),
+            start_ticks: stat.starttime,
+            // If only the main thread has ended, the state is also that of a zombie.
+            has_ended: matches!(stat.state, 'Z' | 'X') && stat.num_threads <= 1,
         })
     }
 }
@@ -121,17 +117,4 @@ pub(super) fn send(signal: Signal, processes: &[Process]) -> Vec<u64> {
 pub(super) fn unsignalled_text(ids: &[u64]) -> String {
     let ids: Vec<String> = ids.iter().map(u64::to_string).collect();
     format!("this user may not signal process {}", ids.join(", "))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_command_name_that_looks_like_fields_is_skipped() {
-        let line = b"7 (a) Z 1 1 \xff) S 3 4 5 0 -1 0 0 0 0 0 0 0 0 0 20 0 1 0 99 0 0\n";
-        let it = Process::parse(line).expect("it is whole");
-        let fields = (it.id, it.parent, it.group, it.session, it.start_ticks);
-        assert_eq!((fields, it.has_ended), ((7, 3, 4, 5, 99), false));
-    }
 }

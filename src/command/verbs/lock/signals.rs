@@ -22,7 +22,7 @@ impl Signals {
         let all = TERMINATION_SIGNALS
             .into_iter()
             .chain([Signal::USR1, Signal::USR2]);
-        let wanted = all.filter(|signal| !interruption::is_ignored(signal.as_raw()));
+        let wanted = all.filter(|signal| !margay_node::runtime::is_signal_ignored(signal.as_raw()));
         let caught = wanted.map(|signal| {
             let is_pending = Arc::default();
             signal_hook::flag::register(signal.as_raw(), Arc::clone(&is_pending))

@@ -124,12 +124,11 @@ impl Check {
 
 impl SavedTypes {
     fn new(machine: &str, version: u32, shape: &[u8], options: &[u8]) -> Self {
-        let digits = |bytes: &[u8]| bytes.iter().map(|it| format!("{it:02x}")).collect();
         Self {
             machine: machine.to_owned(),
             version,
-            shape: digits(shape),
-            options: digits(options),
+            shape: const_hex::encode(shape),
+            options: const_hex::encode(options),
         }
     }
 }
@@ -137,12 +136,7 @@ impl SavedTypes {
 /// Decodes hexadecimal digits. Returns an empty vector if the digits are invalid. A damaged shape is still detected,
 /// because an empty shape fails the comparison.
 fn decode_hex(digits: &str) -> Vec<u8> {
-    let byte = |at| u8::from_str_radix(digits.get(at..at + 2)?, 16).ok();
-    (0..digits.len())
-        .step_by(2)
-        .map(byte)
-        .collect::<Option<_>>()
-        .unwrap_or_default()
+    const_hex::decode(digits).unwrap_or_default()
 }
 
 /// Compares the machine `name` of this binary with its entries in `older`, and adds the incompatibilities to `breaks`.

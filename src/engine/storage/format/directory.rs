@@ -52,7 +52,7 @@ const _: () = assert!(size_of::<HeaderLayout>() == DIRECTORY_HEADER_BYTES);
 
 /// Classifies the records of a run by the consequence of losing them. Recovery uses the class of a damaged record to
 /// decide what the record's group may still do.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, num_enum::TryFromPrimitive)]
 #[repr(u32)]
 pub enum RunClass {
     /// Entries that are neither `Configuration` nor `Keeping`. The state machine does not refer to them after it has
@@ -149,18 +149,8 @@ impl RunClass {
 
     /// Returns the class that `number` represents on disk, or `None` if the number is unknown.
     #[must_use]
-    pub const fn from_number(number: u32) -> Option<Self> {
-        Some(match number {
-            0 => Self::Plain,
-            1 => Self::Configuration,
-            2 => Self::Keeping,
-            3 => Self::HardState,
-            4 => Self::Truncation,
-            5 => Self::Other,
-            6 => Self::Recollections,
-            7 => Self::Relocated,
-            _ => return None,
-        })
+    pub fn from_number(number: u32) -> Option<Self> {
+        Self::try_from(number).ok()
     }
 }
 

@@ -99,7 +99,7 @@ impl RecordKind {
 
     /// Returns the kind that `number` represents, or `None` if this version of Margay does not know the number.
     #[must_use]
-    pub const fn from_number(number: u8) -> Option<Self> {
+    pub fn from_number(number: u8) -> Option<Self> {
         Some(match number {
             0x20 => Self::Created,
             0x21 => Self::HardState,
@@ -116,10 +116,7 @@ impl RecordKind {
             0x2C => Self::Recollections,
             0x2D => Self::Accepted,
             0x2E => Self::Recovered,
-            other => match EntryKind::from_number(other) {
-                Some(kind) => Self::Entry(kind),
-                None => return None,
-            },
+            other => Self::Entry(EntryKind::from_number(other)?),
         })
     }
 }

@@ -13,6 +13,7 @@
 use super::lock_marker::LockMarker;
 use crate::runtime::error::RuntimeError;
 use crate::runtime::limits::{LOCK_POLL_INTERVAL, LOCK_TIMEOUT};
+use procfs::FromRead;
 use rustix::fs::{
     CWD, FlockOperation, Mode, OFlags, Stat, flock, ftruncate, major, minor, openat, stat,
 };
@@ -171,13 +172,8 @@ fn is_alive(pid: &str) -> bool {
         Ok(_) => {}
         Err(_) => return true,
     }
-    let Ok(line) = fs::read_to_string(format!("/proc/{pid}/stat")) else {
-        return false;
-    };
-    // The state (`Z` for zombie, `X` for dead) follows the parenthesised name of the process. That name may itself
-    // contain parentheses, so search from the end.
-    let state = line.rsplit(')').next().map(str::trim_start);
-    !state.is_some_and(|state| state.starts_with(['Z', 'X']))
+    procfs::process::Stat::from_file(format!("/proc/{pid}/stat"))
+        .is_ok_and(|it| !matches!(it.state, 'Z' | 'X'))
 }
 
 /// Parses a line of `/proc/locks`, such as `1: FLOCK  ADVISORY  WRITE 4711 fe:00:131090 0 EOF`. Returns the process id
@@ -216,6 +212,7 @@ mod tests {
     use crate::runtime::kernel::buffers::ReceiveBufferSizes;
     use crate::runtime::kernel::ring::Ring;
     use crate::runtime::kernel::ring::tests::has_io_uring;
+    use core::assert_matches;
     use rustix::fs::makedev;
 
     #[test]
@@ -248,10 +245,7 @@ mod tests {
         let ring = Ring::uring(sizes, Some(&kept)).unwrap();
         drop((held, kept));
         let error = DirectoryLock::acquire(directory.path()).unwrap_err();
-        assert!(
-            matches!(error, RuntimeError::DirectoryLocked { .. }),
-            "{error}"
-        );
+        assert_matches!(error, RuntimeError::DirectoryLocked { .. });
         drop(ring);
         // The kernel destroys an io_uring instance asynchronously.
         let attempts = LOCK_TIMEOUT.as_millis() / LOCK_POLL_INTERVAL.as_millis();
@@ -331,6 +325,6 @@ mod tests {
     #[test]
     fn a_directory_that_is_not_there_is_an_error() {
         let error = DirectoryLock::acquire(Path::new("/nowhere/at/all")).unwrap_err();
-        assert!(matches!(error, RuntimeError::Lock { .. }), "{error}");
+        assert_matches!(error, RuntimeError::Lock { .. });
     }
 }

@@ -33,7 +33,6 @@ use rustix::fs::{
     minor, openat, statx, unlinkat,
 };
 use rustix::io::{Errno, ReadWriteFlags, pwrite, pwritev2};
-use std::fs;
 use std::io::IoSlice;
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
@@ -372,9 +371,8 @@ impl ProbeFile {
 /// Returns whether the processor reports a hypervisor. Returns `None` if `/proc/cpuinfo` lists no flags, as on
 /// architectures other than x86.
 fn has_hypervisor() -> Option<bool> {
-    let text = fs::read_to_string("/proc/cpuinfo").ok()?;
-    let flags = text.lines().find(|line| line.starts_with("flags"))?;
-    Some(flags.split_whitespace().any(|flag| flag == "hypervisor"))
+    let cpuinfo: procfs::CpuInfo = procfs::Current::current().ok()?;
+    Some(cpuinfo.flags(0)?.contains(&"hypervisor"))
 }
 
 /// Returns whether the processor reports that it runs without a hypervisor. Returns `false` if that is unknown, as on
@@ -485,7 +483,7 @@ mod tests {
         let directory = tempfile::tempdir_in(".").unwrap();
         let facts = probe(directory.path(), DirectIo::Auto).unwrap();
         assert_eq!(facts.write_unit_bytes, 4096);
-        assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 0);
+        assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 0);
     }
 
     #[test]

@@ -8,9 +8,10 @@
 use crate::runtime::error::RuntimeError;
 use nix::sys::signal::{SigSet, Signal};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
+use procfs::FromRead;
+use procfs::process::Status;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::{Errno, read, retry_on_intr};
-use std::fs;
 use std::io::{self, ErrorKind, Write};
 use std::os::fd::{AsFd, OwnedFd};
 use std::sync::Arc;
@@ -65,7 +66,7 @@ impl Signals {
     /// # Errors
     /// Fails in the same cases as [`Self::block`].
     pub fn block_with_hangup() -> Result<Self, RuntimeError> {
-        if is_hangup_ignored() {
+        if is_signal_ignored(Signal::SIGHUP as i32) {
             return Self::block();
         }
         Self::block_and_open(&[Signal::SIGTERM, Signal::SIGINT, Signal::SIGHUP])
@@ -159,14 +160,10 @@ fn signal_error(source: io::Error) -> RuntimeError {
     }
 }
 
-/// Returns whether this process ignores SIGHUP, according to `/proc/self/status`.
-fn is_hangup_ignored() -> bool {
-    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let mut lines = status.lines();
-    let ignored = lines.find_map(|line| line.strip_prefix("SigIgn:"));
-    let ignored = ignored.and_then(|set| u64::from_str_radix(set.trim(), 16).ok());
-    // SIGHUP is signal 1, which is the lowest bit.
-    ignored.is_some_and(|set| set & 1 == 1)
+/// Returns whether this process ignores the signal with this number, as it does for SIGHUP under `nohup`.
+#[must_use]
+pub fn is_signal_ignored(signal: i32) -> bool {
+    Status::from_file("/proc/self/status").is_ok_and(|it| it.sigign & (1 << (signal - 1)) != 0)
 }
 
 #[cfg(test)]

@@ -2,12 +2,9 @@
 //! directory.
 
 use super::memory::resident_bytes;
-use std::fs;
+use procfs::FromRead;
+use procfs::process::Stat;
 use std::path::Path;
-
-/// The number of clock ticks per second (`USER_HZ`). `/proc` reports CPU time in these ticks. The value is the same on
-/// all architectures that Margay runs on.
-const TICKS_PER_SECOND: f64 = 100.0;
 
 /// A sample of the resource usage. A field is `None` if the kernel does not provide its value.
 #[derive(Clone, Copy, Debug, Default)]
@@ -33,11 +30,6 @@ impl Usage {
 }
 
 fn cpu_seconds() -> Option<f64> {
-    let stat = fs::read_to_string("/proc/self/stat").ok()?;
-    // The program's name is in parentheses and may contain spaces, so count words from the last `)`. The 12th word is
-    // the user time, and the 13th is the system time.
-    let (_, rest) = stat.rsplit_once(')')?;
-    let times = rest.split_whitespace().skip(11).take(2);
-    let ticks: Option<f64> = times.map(|field| field.parse::<f64>().ok()).sum();
-    Some(ticks? / TICKS_PER_SECOND)
+    let stat = Stat::from_file("/proc/self/stat").ok()?;
+    Some((stat.utime + stat.stime) as f64 / procfs::ticks_per_second() as f64)
 }

@@ -6,7 +6,7 @@
 
 use super::draft::Severity;
 use super::etcd_variables::{self, PREFIX, Settings};
-use margay_node::config::pasting_mistake;
+use super::pasting::pasting_mistake;
 use std::collections::{BTreeMap, BTreeSet};
 use yaml_rust2::{Yaml, YamlLoader};
 
@@ -75,17 +75,14 @@ fn has_key_prefix(key: &str) -> bool {
 /// # Errors
 /// Returns a description of what is wrong with the file.
 pub(super) fn read(bytes: &[u8]) -> Result<Settings, String> {
-    if bytes.contains(&0) {
+    // Invalid bytes are accepted, because a comment in another encoding does no harm.
+    let (text, ..) = encoding_rs::UTF_8.decode(bytes);
+    if text.contains('\0') {
         return Err(
-            "it is no text in UTF-8; if it is UTF-16, `iconv -f UTF-16 -t UTF-8` converts it"
-                .to_owned(),
+            "it is binary, or UTF-16 without a byte order mark: save it as UTF-8".to_owned(),
         );
     }
-    // Decode lossily, because a comment in another encoding does no harm.
-    let text = String::from_utf8_lossy(bytes)
-        .replace("\r\n", "\n")
-        .replace('\r', "\n");
-    let text = text.trim_start_matches('\u{feff}');
+    let text = &text.replace("\r\n", "\n").replace('\r', "\n");
     let has_variables = etcd_variables::has_assignment(text);
     let mut settings = match has_variables {
         true => etcd_variables::read(text)?,

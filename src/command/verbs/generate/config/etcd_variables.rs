@@ -13,7 +13,7 @@
 //! sections of an environment file may describe different etcd members: the file is refused if two sections give an
 //! `ETCD_*` variable different values.
 
-use margay_node::config::pasting_mistake;
+use super::pasting::pasting_mistake;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The contents of a file that was accepted.

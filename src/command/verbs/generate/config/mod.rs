@@ -11,6 +11,7 @@ mod etcd_variables;
 #[cfg(feature = "etcd")]
 mod from_etcd;
 #[cfg(feature = "etcd")]
+mod pasting;
 mod translation;
 
 use crate::terminal::{Console, Globals, Outcome, date};

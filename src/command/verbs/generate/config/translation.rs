@@ -206,7 +206,11 @@ impl Translation {
 
     /// Returns the door's options as the value of the setting `etcd.options`.
     pub(super) fn options_text(&self) -> String {
-        Vec::from_iter(self.options.iter().map(|it| quoted(it))).join(" ")
+        let word = |option: &String| match option.split_once('=') {
+            Some((name, value)) => format!("{name}={}", quoted(value)),
+            None => option.clone(),
+        };
+        Vec::from_iter(self.options.iter().map(word)).join(" ")
     }
 
     /// Returns the value of the door's option with the given name (without the leading dashes), if it is set.

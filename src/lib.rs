@@ -12,14 +12,14 @@
 //! | --- | --- |
 //! | `margay-raft` | decides which log entries are committed |
 //! | `margay-machine` | applies the committed entries |
-//! | [`storage`] | makes entries durable, in one log per shard |
-//! | [`shard`] | connects Raft, the machines and the storage on one core |
-//! | [`runtime`] | interfaces with Linux: I/O drivers, sockets, cores |
+//! | `storage` | makes entries durable, in one log per shard |
+//! | `shard` | connects Raft, the machines and the storage on one core |
+//! | `runtime` | interfaces with Linux: I/O drivers, sockets, cores |
 //!
 //! These invariants hold:
 //!
 //! * Each shard has its own connections, replicas and log, and shares them with no other shard.
-//! * The deterministic simulator runs the same shard code as a real node, with a simulation in place of [`runtime`].
+//! * The deterministic simulator runs the same shard code as a real node, with a simulation in place of `runtime`.
 //!
 //! The modules `admin`, `codes`, `config`, `limits`, `runtime`, `shard` and `storage` are public for Margay's own tests
 //! and simulator. Programs should use only [`Server`], the allocator, and `testing` in their tests.
@@ -30,7 +30,9 @@ pub mod testing;
 
 #[doc(hidden)]
 pub use margay_engine::admin::recovery::decisions as recovery;
+#[doc(hidden)]
 pub use margay_engine::{admin, codes, limits, shard, storage};
+#[doc(hidden)]
 pub use margay_node::{config, runtime};
 /// The memory allocator of the `margay` binary. It is fastest for small buffers that are allocated and freed on the
 /// same core, and Margay uses many of those. A library cannot choose a program's allocator, so declare it in your
@@ -44,6 +46,7 @@ pub use margay_node::{config, runtime};
 ///     margay::Server::new().ready_machines().main()
 /// }
 /// ```
+#[doc(inline)]
 pub use runtime::host::allocator::Allocator;
 pub use server::Server;
 

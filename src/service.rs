@@ -36,7 +36,7 @@ use margay_node::runtime::{
 };
 use margay_raft::Options;
 use margay_raft::options::Window;
-use margay_types::{Incarnation, ProcessLife, ShardId, Ticks};
+use margay_types::{BootId, Incarnation, ShardId, Ticks};
 use margay_wire::admin::{Durability, IoReport, IoSettings, Services};
 use rustix::rand::{GetRandomFlags, getrandom};
 use std::io::ErrorKind;
@@ -87,7 +87,7 @@ pub(crate) fn run(machines: &Registry, start: PreparedNode) -> Result<Option<Cod
     let monitor = monitor(&config, security.as_deref(), &shards, shares.clients_max)?;
     let (disk, driver) = disk::prepare(&config)?;
     let [boot_id, seed, secret] = random_numbers()?;
-    let boot_id = ProcessLife::new(boot_id);
+    let boot_id = BootId::new(boot_id);
     let plan = BootPlan {
         log: LogOptions {
             segments_max: shares.segments_max,
@@ -422,7 +422,7 @@ fn facts(
     incarnation: Incarnation,
     disk: &DiskFacts,
     driver: IoReport,
-    boot_id: ProcessLife,
+    boot_id: BootId,
     seed: u64,
 ) -> NodeFacts {
     NodeFacts {

@@ -134,13 +134,13 @@ fn what_was_written_outlives_the_leader_and_a_stop_of_each_node() {
 fn a_paused_node_answers_nothing_until_it_is_resumed_or_stopped() {
     let mut cluster = with_an_order();
     let leader = cluster.leader("orders");
-    let life = cluster.node(leader).status().expect("it answers").life;
+    let life = cluster.node(leader).status().expect("it answers").boot_id;
     cluster.node(leader).pause();
     assert_ne!(cluster.leader("orders"), leader);
     assert!(cluster.node(leader).is_running() && cluster.node(leader).status().is_err());
     cluster.node(leader).resume();
     cluster.wait_until_healthy();
-    assert_eq!(cluster.node(leader).status().map(|it| it.life), Ok(life));
+    assert_eq!(cluster.node(leader).status().map(|it| it.boot_id), Ok(life));
     cluster.node(leader).pause();
     cluster.stop_node(leader);
     assert!(!cluster.node(leader).is_running());

@@ -15,7 +15,7 @@ use margay_machine::{Command as _, CommandHeader, Registry};
 use margay_resources::bench::{Append, Bench};
 use margay_simulation::booting::format_data_directory;
 use margay_types::{
-    ClientId, GroupId, Incarnation, NodeId, ProcessLife, SequenceNumber, SessionId, ShardId,
+    BootId, ClientId, GroupId, Incarnation, NodeId, SequenceNumber, SessionId, ShardId,
 };
 use margay_wire::Checksums;
 use margay_wire::Splitter;
@@ -245,8 +245,8 @@ impl Cluster {
         }
         for (place, node) in self.nodes.iter_mut().enumerate() {
             for other in (0..usize::from(NODES)).filter(|other| *other != place) {
-                let life = ProcessLife::new(other as u64 + 1);
-                node.shard.on_peer_up(peer(other), life);
+                let boot_id = BootId::new(other as u64 + 1);
+                node.shard.on_peer_up(peer(other), boot_id);
             }
         }
         self.until_led(1);
@@ -328,7 +328,7 @@ impl Node {
         let (disk, data) = (NullDisk::default(), Path::new("data"));
         let (wires, clock) = (Wires::default(), BenchClock::default());
         clock.0.set(TICK_NS);
-        let boot_id = ProcessLife::new(place as u64 + 1);
+        let boot_id = BootId::new(place as u64 + 1);
         let options = LogOptions::default();
         let booted = async {
             let written = format_data_directory(disk.clone(), incarnation(place)).await;
@@ -403,7 +403,7 @@ impl Node {
         }
         for (from, bytes) in self.from_peers.iter_mut().enumerate() {
             Checksums::default().add(bytes);
-            for frame in Splitter::default().split_any(bytes) {
+            for frame in Splitter::default().split(bytes) {
                 let frame = frame.expect("a shard writes good frames");
                 self.shard.on_peer_frame(peer(from), &frame);
             }

@@ -5,7 +5,7 @@ use margay_engine::storage::payload::CreatedRecord;
 use margay_engine::storage::recovery::{Peers, RecoveryOptions, recover};
 use margay_engine::storage::{Log, LogOptions, NewEntry, format_log};
 use margay_raft::{EntryKind, Position, WriteId};
-use margay_types::{GroupId, Incarnation, Index, LogTime, ProcessLife, ReplicaNumber, Term};
+use margay_types::{BootId, GroupId, Incarnation, Index, LogTime, ReplicaNumber, Term};
 use std::path::Path;
 
 /// How many bytes a log takes before it is replaced. A new log has room for more.
@@ -33,7 +33,7 @@ impl Stand {
             .expect("nothing fails here");
         let recovery = RecoveryOptions {
             log: options,
-            boot_id: ProcessLife::new(1),
+            boot_id: BootId::new(1),
             peers: Peers::Some,
         };
         let recovered = disk.run(recover(disk.clone(), directory, &recovery));

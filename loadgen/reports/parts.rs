@@ -126,7 +126,7 @@ impl ClockReadings {
             let error_s = (wall_time().as_secs_f64() - asked_s) / 2.0;
             let started_s = asked_s + error_s - status.up_ms as f64 / 1e3;
             Some((
-                format!("{:x}", status.life.number()),
+                format!("{:x}", status.boot_id.number()),
                 ClockReading { started_s, error_s },
             ))
         };

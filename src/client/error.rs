@@ -8,6 +8,7 @@ use thiserror::Error;
 
 /// The reason why the client did not accept a command. The command got no sequence number and was not sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+#[non_exhaustive]
 pub enum SubmitError {
     /// The session already has the maximum number or size of commands in flight. Submit the command again after an
     /// earlier one has completed.
@@ -34,12 +35,12 @@ pub enum SubmitError {
 /// The reason why a call has no result. [`ClientError::conclusion`] says whether a command may have been applied
 /// despite the error.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[non_exhaustive]
 pub enum ClientError {
     /// None of the addresses answered, and the request was not sent. Check the addresses, or try again later.
     ///
     /// This error is also used when the client does not even try to send the request, and `reason` then says why. For
-    /// example, an address is invalid, the addresses lead to different clusters, the client was closed, or the node
-    /// chosen for a read has no replica of the group.
+    /// example, an address is invalid, the addresses lead to different clusters, or the client was closed.
     #[error("cannot reach {addresses}: {reason}")]
     NotReached {
         /// The addresses that were tried, separated by commas.
@@ -58,12 +59,28 @@ pub enum ClientError {
     /// [`full_nodes`](crate::operator::full_nodes) reports which nodes lack disk space or memory.
     #[error(fmt = fmt_refused)]
     Refused(Refusal),
-    /// The keyspace does not exist, or does not suit the call. The string begins with the name of the keyspace.
-    ///
-    /// If the keyspace exists, an explanation follows the name. Either the keyspace runs another state machine, or it
-    /// is spread over several groups although the call needs a single group.
-    #[error(fmt = fmt_no_keyspace)]
+    /// No keyspace has this name.
+    #[error("no keyspace {0:?}")]
     NoKeyspace(String),
+    /// The keyspace runs another state machine than the program expects.
+    #[error("keyspace {keyspace:?} has another machine than this program asks for: {machine}")]
+    OtherMachine {
+        /// The name of the keyspace.
+        keyspace: String,
+        /// The name of the state machine that it runs.
+        machine: String,
+    },
+    /// The keyspace with this name is spread over several groups, but the call needs a single group.
+    #[error("keyspace {0:?} is spread over several groups: use keyspace(..).of(key)")]
+    Spread(String),
+    /// The node that the program has chosen for a read has no replica of the group. The request was not sent.
+    #[error("node {node} has no replica of group {group}")]
+    NoReplica {
+        /// The chosen node.
+        node: NodeId,
+        /// The group that was to be read.
+        group: GroupId,
+    },
     /// The cluster map (the client's list of nodes and groups) does not contain this group.
     #[error("no group {0}")]
     NoGroup(GroupId),
@@ -92,31 +109,6 @@ pub(crate) fn not_reached(endpoints: &[String], reason: &str) -> ClientError {
     }
 }
 
-/// The text that `spread_error` appends to the name of the keyspace.
-const SPREAD_SUFFIX: &str = " is spread over several groups: use keyspace(..).of(key)";
-
-/// Builds the error for a keyspace that has several groups when the call needs a single one. This reuses `NoKeyspace`,
-/// because a new variant would break programs that match all variants of [`ClientError`].
-pub(crate) fn spread_error(keyspace: &str) -> ClientError {
-    ClientError::NoKeyspace(format!("{keyspace}{SPREAD_SUFFIX}"))
-}
-
-/// The text that `other_machine_error` appends to the name of the keyspace.
-const OTHER_MACHINE_SUFFIX: &str = " has another machine than this program asks for: ";
-
-/// Builds the error for a keyspace that runs `machine` instead of the state machine that the program expects.
-pub(crate) fn other_machine_error(keyspace: &str, machine: &str) -> ClientError {
-    ClientError::NoKeyspace(format!("{keyspace}{OTHER_MACHINE_SUFFIX}{machine}"))
-}
-
-/// Builds the error for an attempt to read at a node that has no replica of the group.
-pub(crate) fn no_replica_error(node: NodeId, group: GroupId) -> ClientError {
-    ClientError::NotReached {
-        addresses: format!("group {group} at node {node}"),
-        reason: "that node has no replica of it".to_owned(),
-    }
-}
-
 fn fmt_refused(refusal: &Refusal, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
     write!(formatter, "refused: {refusal}")?;
     match matches!(refusal, Refusal::NoSpace { .. }) {
@@ -124,18 +116,6 @@ fn fmt_refused(refusal: &Refusal, formatter: &mut fmt::Formatter<'_>) -> fmt::Re
             formatter.write_str("; `margay health` names the nodes that lack disk space or memory")
         }
         false => Ok(()),
-    }
-}
-
-/// Formats `NoKeyspace`. If `text` has one of the two suffixes, the keyspace exists, and the text before the suffix is
-/// its name. Otherwise all of `text` is the name.
-fn fmt_no_keyspace(text: &str, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-    match text
-        .find(SPREAD_SUFFIX)
-        .or_else(|| text.find(OTHER_MACHINE_SUFFIX))
-    {
-        Some(at) => write!(formatter, "keyspace {:?}{}", &text[..at], &text[at..]),
-        None => write!(formatter, "no keyspace {text:?}"),
     }
 }
 
@@ -160,8 +140,8 @@ pub enum Conclusion {
     /// The command was not applied, because no node was reached, the call ran out of time, or the cluster refused it
     /// for a transient reason (exit code 4).
     NotApplied,
-    /// The command was refused, and was not applied (exit code 5). The error is `NoKeyspace`, `NoGroup`, `Submit`, or a
-    /// `Refused` whose refusal is not transient.
+    /// The command was refused, and was not applied (exit code 5). Either the client has refused it,
+    /// or the cluster has, for a reason that is not transient.
     Refused,
     /// The command may have been applied, or it was applied and its output is lost (exit code 6).
     Unknown,
@@ -172,9 +152,15 @@ impl ClientError {
     #[must_use]
     pub const fn conclusion(&self) -> Conclusion {
         match self {
-            Self::NotReached { .. } | Self::TimedOut => Conclusion::NotApplied,
+            Self::NotReached { .. } | Self::NoReplica { .. } | Self::TimedOut => {
+                Conclusion::NotApplied
+            }
             Self::Refused(refusal) => conclusion_of(refusal),
-            Self::NoKeyspace(_) | Self::NoGroup(_) | Self::Submit(_) => Conclusion::Refused,
+            Self::NoKeyspace(_)
+            | Self::OtherMachine { .. }
+            | Self::Spread(_)
+            | Self::NoGroup(_)
+            | Self::Submit(_) => Conclusion::Refused,
             Self::OutcomeUnknown(_) | Self::NoOutput(_) | Self::BadAnswer(_) => Conclusion::Unknown,
         }
     }

@@ -3,7 +3,7 @@
 
 use margay_machine::{Apply, Commit, Context, Machine, Never, SKIP, View, operations};
 use margay_types::{
-    ClusterId, GroupId, Incarnation, Index, NodeId, ProcessLife, SequenceNumber, SessionId, Term,
+    BootId, ClusterId, GroupId, Incarnation, Index, NodeId, SequenceNumber, SessionId, Term,
 };
 use margay_wire::admin::{
     self, ClusterMap, Formation, Keyspace, KeyspaceCreate, KeyspaceCreated, KeyspaceSlots,
@@ -414,7 +414,7 @@ fn node_info(state: &ServerState) -> NodeInfo {
     NodeInfo {
         version: "0.1.0".to_owned(),
         incarnation: Incarnation::new([1; 16]),
-        life: ProcessLife::new(1),
+        boot_id: BootId::new(1),
         formation: state
             .cluster
             .map_or(Formation::Blank, |(cluster, name)| Formation::Member {

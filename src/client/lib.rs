@@ -59,8 +59,7 @@
 //! | send operations as plain bytes | [`encoded`] |
 //! | create keyspaces, or inspect a cluster | [`operator`] |
 //!
-//! Most programs do not need the modules [`tokio`], [`blocking`], [`typed`], [`epoll`] and [`protocol`]. They are the
-//! layers below the two clients.
+//! Most programs do not need the modules [`tokio`] and [`blocking`]. They are the layers below the two clients.
 //!
 //! # Dropping a future
 //!
@@ -105,6 +104,7 @@ mod look_up;
 pub mod operator;
 mod option_builder;
 pub mod options;
+#[doc(hidden)]
 pub mod protocol;
 mod queue_error;
 mod strategy;
@@ -124,22 +124,22 @@ pub use asynchronous::{
 pub use calls::answered::Answered;
 pub use calls::fate::{Delivered, Fate, Reply};
 pub use calls::status::{ClientState, SessionState};
-pub use drivers::{blocking, blocking::typed, epoll, epoll::Driver};
+pub use drivers::blocking;
+#[doc(hidden)]
+pub use drivers::{blocking::typed, epoll, epoll::Driver};
 #[cfg(feature = "tokio")]
 pub use drivers::{tokio, tokio::Events};
 pub use error::{ClientError, Conclusion, EventError, EventsLost, SubmitError, TokenError};
 pub use lock_state::{LockError, LockLoss, LockState};
 pub use option_builder::{OptionError, OptionsBuilder};
 pub use options::{Options, ReadFrom};
+pub use protocol::Contact;
+#[doc(hidden)]
 pub use protocol::{
-    Completion, ConnectionId, Contact, Dial, Outcome, Protocol, QueryKey, Question, SessionKey,
+    Completion, ConnectionId, Dial, Outcome, Protocol, QueryKey, Question, SessionKey,
 };
 pub use queue_error::QueueError;
 pub use strategy::{ReadAt, Renewal, Strategy};
-
-/// Old names of `protocol::keys`, kept for programs that use them.
-#[doc(hidden)]
-pub use protocol::{keys as connection, keys as query, keys as session};
 
 pub use margay_machine::{Command, Machine, Query};
 pub use margay_resources as resources;

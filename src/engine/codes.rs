@@ -95,9 +95,7 @@ codes! {
     ShardPanicked = 106, Bug, "a shard panicked";
     /// A shard did not start because the first shard did not.
     ShardFailed = 107, Bug, "a shard failed";
-    /// A node could not register its I/O buffers with the kernel. Its writes are still correct. Only earlier releases
-    /// report this code.
-    BuffersNotRegistered = 108, Done, "buffers are not registered";
+    // Earlier releases used the number 108, so it stays free.
     /// A shard did not finish its shutdown in time, and the node stopped waiting for it. Also reported when a stopping
     /// shard drops tasks that still wait for the disk.
     StopTooLong = 109, Done, "a shard did not stop in time";

@@ -48,11 +48,6 @@ mod types;
 pub use encoding::codec::{Decode, DecodeOwned, Encode};
 pub use encoding::digest::Digest;
 pub use encoding::pieces::{Arena, DecodeError, Sink, Source, Stream};
-pub use entries::command_digest::CommandDigest;
-pub use entries::command_header::{
-    COMMAND_HEADER_BYTES, CommandHeader, CommandView, HeaderError, Level,
-};
-pub use entries::input::{Input, InputError};
 pub use entries::limits::{
     ENDED_SESSIONS_MAX, EVENT_BYTES_MAX, GROUP_EVENT_BYTES_MAX, Limits, LimitsLayout,
     OUTPUT_OVERHEAD_BYTES, PENDING_EVENT_BYTES_MAX, PENDING_EVENTS_MAX, TIMER_NS_MAX, TIMER_NS_MIN,
@@ -64,19 +59,6 @@ pub use entries::payload::{
     Skip,
 };
 pub use entries::serials::{era_of, serial_at};
-pub use entries::settings::{OUTPUTS_MAX, OutputLimit, Settings};
-pub use host::checkpoint::FrozenHost;
-pub use host::handles::Remains;
-pub use host::host::Host;
-pub use host::host_error::HostError;
-pub use host::keep_alives::KeepAlives;
-pub use host::outline::Outline;
-pub use host::owning::Ownership;
-pub use host::reading::{CheckedCommand, Outcome, QueryError, Refusal, SessionView};
-pub use host::registry::{Registry, UnknownMachine};
-pub use host::revoking::ListedSession;
-pub use host::stopped::{StopReason, Stopped};
-pub use host::thawed::ThawedHost;
 pub use interface::callback_scope::{PublishError, TimerError};
 pub use interface::context::{Commit, Context, Place, SessionChange, View};
 pub use interface::fullness::{Cleanup, Fullness, Shortage};
@@ -90,19 +72,42 @@ pub use interface::timers::TimerKey;
 pub use interface::upcoming::{NextCommand, Upcoming};
 pub use kept::entry::{KeepingEntry, Live};
 pub use kept::handle::{Keep, Kept};
-pub use kept::live_set::{LiveEntry, LiveOperation, LiveSet};
-pub use results::answers::{Answers, HostAnswer, Recipient};
-pub use results::code::Code;
-pub use results::effect_chain::{CHAIN_HISTORY_COUNT, CHAIN_HISTORY_STRIDE};
-pub use results::event::{Awaited, Event};
-pub use sessions::session_table::End;
 pub use shared::session_map::SessionMap;
 
-pub use host::types::Types;
 pub use interface::gauges::{GAUGES_MAX, Gauge, Gauges};
-pub use types::comparison::Comparison;
-pub use types::flaw::Flaw;
-pub use types::shape::Role;
+
+// The rest of the interface runs a machine. It is public for the server, and is no part of the interface for programs.
+#[doc(hidden)]
+pub use {
+    entries::command_digest::CommandDigest,
+    entries::command_header::{
+        COMMAND_HEADER_BYTES, CommandHeader, CommandView, HeaderError, Level,
+    },
+    entries::input::{Input, InputError},
+    entries::settings::{OUTPUTS_MAX, OutputLimit, Settings},
+    host::checkpoint::FrozenHost,
+    host::handles::Remains,
+    host::host::Host,
+    host::host_error::HostError,
+    host::keep_alives::KeepAlives,
+    host::outline::Outline,
+    host::owning::Ownership,
+    host::reading::{CheckedCommand, Outcome, QueryError, Refusal, SessionView},
+    host::registry::{Registry, UnknownMachine},
+    host::revoking::ListedSession,
+    host::stopped::{StopReason, Stopped},
+    host::thawed::ThawedHost,
+    host::types::Types,
+    kept::live_set::{LiveEntry, LiveOperation, LiveSet},
+    results::answers::{Answers, HostAnswer, Recipient},
+    results::code::Code,
+    results::effect_chain::{CHAIN_HISTORY_COUNT, CHAIN_HISTORY_STRIDE},
+    results::event::{Awaited, Event},
+    sessions::session_table::End,
+    types::comparison::Comparison,
+    types::flaw::Flaw,
+    types::shape::Role,
+};
 
 pub use margay_types::{
     ClientId, Index, LogTime, OperationId, Overflow, Rules, SequenceNumber, SessionId, Term,

@@ -372,7 +372,7 @@ impl Replica {
     /// A leader discards the member's match index and its pending read requests. A candidate or pre-candidate discards
     /// the member's vote.
     pub fn on_member_restart(&mut self, member: ReplicaNumber) {
-        if mutant::is(Mutant::EarlierLifeUnnoticed) {
+        if mutant::is(Mutant::RestartUnnoticed) {
             return;
         }
         self.record_promises(member);

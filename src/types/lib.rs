@@ -45,7 +45,7 @@ mod random;
 pub use history::{Ballot, History, RECOVERIES_MAX, Recovery, Revision};
 pub use identity::{ClientId, ClusterId, Incarnation, ReplicaId};
 pub use number::{
-    GroupId, Index, LogTime, NodeId, OperationId, PrincipalId, ProcessLife, ReplicaNumber, Rules,
+    BootId, GroupId, Index, LogTime, NodeId, OperationId, PrincipalId, ReplicaNumber, Rules,
     SequenceNumber, SessionId, ShardId, Stamp, Term, Ticks,
 };
 pub use overflow::Overflow;

@@ -118,7 +118,7 @@ mutants! {
     FloorIgnored = "floor-ignored",
     /// A replica ignores that a peer's process has restarted.
     /// Test: `a_read_of_an_earlier_life_is_not_answered_in_the_next`.
-    EarlierLifeUnnoticed = "earlier-life-unnoticed",
+    RestartUnnoticed = "restart-unnoticed",
     // Reads.
     /// A read is confirmed by a heartbeat round that started before the read arrived.
     /// Test: `a_read_is_confirmed_by_a_round_that_started_after_it`.
@@ -291,7 +291,7 @@ mutants! {
     ManifestBeforeSiblings = "manifest-before-siblings",
     /// A node acts on a repeated invitation from a leader, and creates the same replica twice.
     /// Test: `an_invitation_is_carried_out_once`.
-    BornTwice = "born-twice",
+    CreatedTwice = "created-twice",
     /// A node that no longer belongs to the cluster, for example because it was removed or replaced, is admitted again.
     /// Test: `a_removed_node_is_not_let_in_and_ends_at_each_start`.
     GoneNodeAdmitted = "gone-node-admitted",
@@ -337,7 +337,7 @@ mutants! {
     TwinAdmitted = "twin-admitted",
     /// A peer that reconnects without having restarted is assumed to have lost no data.
     /// Test: `a_follower_that_goes_back_with_its_memory_is_fenced_and_catches_up`.
-    SameLifeTrusted = "same-life-trusted",
+    SameBootIdTrusted = "same-boot-id-trusted",
     /// A leader's state was rolled back, so it has forgotten some entries and has appended others at their indexes. It
     /// keeps those new entries.
     /// Test: `a_leader_that_goes_back_keeps_none_of_the_entries_that_it_appends_in_place_of_forgotten_ones`.

@@ -151,7 +151,7 @@ number! {
 
 number! {
     /// The id of one run of a node's process (a boot id). The process chooses it at random when it starts.
-    ProcessLife: u64
+    BootId: u64
 }
 number! {
     /// A duration in the Raft core, as a number of ticks. A server ticks every 10 ms.

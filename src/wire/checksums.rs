@@ -8,7 +8,7 @@
 //! The body of a Raft append consists of a fixed-size *head*, followed by log records. The checksum covers only the
 //! head. The records have their own checksums, so summing them again would be wasted work.
 
-use crate::frame::{AnyKind, HEADER_BYTES, Header};
+use crate::frame::{FrameKind, HEADER_BYTES, Header};
 use crate::hello::Hello;
 use crate::peer::APPEND_HEAD_BYTES;
 use margay_types::Rules;
@@ -37,7 +37,7 @@ const FLAG_CRC_DELTA: u32 = {
 /// Returns how many bytes at the start of a body are covered by the body's checksum.
 #[inline(always)]
 pub(crate) fn covered_bytes(header: &Header, body_bytes: usize) -> usize {
-    match header.kind.get() == AnyKind::PeerAppend.number() {
+    match header.kind.get() == FrameKind::PeerAppend.number() {
         true => APPEND_HEAD_BYTES.min(body_bytes),
         false => body_bytes,
     }
@@ -106,7 +106,7 @@ mod tests {
     use crate::frame::header;
     use crate::splitter::Splitter;
 
-    fn frame(kind: AnyKind, body: &[u8]) -> Vec<u8> {
+    fn frame(kind: FrameKind, body: &[u8]) -> Vec<u8> {
         [&header(kind, 7, body.len()), body].concat()
     }
 
@@ -115,7 +115,7 @@ mod tests {
     fn split(bytes: &[u8], piece_bytes: usize) -> (Vec<Vec<u8>>, bool) {
         let (mut splitter, mut bodies, mut is_broken) = (Splitter::default(), Vec::new(), false);
         for piece in bytes.chunks(piece_bytes) {
-            for frame in splitter.split_any(piece) {
+            for frame in splitter.split(piece) {
                 is_broken |= frame.is_err();
                 bodies.extend(frame.map(|it| it.body.to_vec()));
             }
@@ -128,7 +128,7 @@ mod tests {
         let bodies = [vec![], vec![5; 77], vec![9; 3]];
         let mut good = bodies
             .each_ref()
-            .map(|it| frame(AnyKind::Command, it))
+            .map(|it| frame(FrameKind::Command, it))
             .concat();
         Checksums::default().add(&mut good);
         for piece_bytes in [1, 30, good.len()] {
@@ -154,9 +154,9 @@ mod tests {
     fn the_handshake_and_log_records_are_sent_unchanged() {
         let (head, next) = (
             5 + HEADER_BYTES + APPEND_HEAD_BYTES,
-            frame(AnyKind::PeerRoom, b"room"),
+            frame(FrameKind::PeerFreeSpace, b"room"),
         );
-        let append = frame(AnyKind::PeerAppend, &[3; APPEND_HEAD_BYTES + 40]);
+        let append = frame(FrameKind::PeerAppend, &[3; APPEND_HEAD_BYTES + 40]);
         let mut bytes = [&b"hello"[..], &append, &next].concat();
         let mut checksums = Checksums::behind(5);
         checksums.add(&mut bytes[..head]);

@@ -15,7 +15,7 @@
 use zerocopy::little_endian::{U16, U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
-pub use crate::kind::{AnyKind, FrameKind, Sender};
+pub use crate::kind::{FrameKind, Sender};
 
 /// The maximum size of a frame in this version. It is enough for a command of 1 MiB with its headers.
 pub const FRAME_BYTES_MAX: usize = (1 << 20) + (4 << 10);
@@ -54,8 +54,7 @@ impl Header {
 /// # Panics
 /// Panics if the frame would be larger than [`FRAME_BYTES_MAX`]. The caller must limit the size of the body.
 #[must_use]
-pub fn header(kind: impl Into<AnyKind>, request: u64, body_bytes: usize) -> [u8; HEADER_BYTES] {
-    let kind = kind.into();
+pub fn header(kind: FrameKind, request: u64, body_bytes: usize) -> [u8; HEADER_BYTES] {
     let length = HEADER_BYTES.saturating_add(body_bytes);
     assert!(
         length <= FRAME_BYTES_MAX,
@@ -80,19 +79,19 @@ pub struct FrameWriter<'a> {
     out: &'a mut Vec<u8>,
     /// The offset of the frame's header in `out`.
     start: usize,
-    kind: AnyKind,
+    kind: FrameKind,
     request: u64,
 }
 
 impl<'a> FrameWriter<'a> {
     /// Starts a frame at the end of `out`.
-    pub fn begin(out: &'a mut Vec<u8>, kind: impl Into<AnyKind>, request: u64) -> Self {
+    pub fn begin(out: &'a mut Vec<u8>, kind: FrameKind, request: u64) -> Self {
         let start = out.len();
         out.extend_from_slice(&[0; HEADER_BYTES]);
         Self {
             out,
             start,
-            kind: kind.into(),
+            kind,
             request,
         }
     }
@@ -123,7 +122,7 @@ impl<'a> FrameWriter<'a> {
 }
 
 /// Fills in the header of the frame that begins at `start` and extends to the end of `out`.
-pub(crate) fn fill_header(out: &mut [u8], start: usize, kind: AnyKind, request: u64) {
+pub(crate) fn fill_header(out: &mut [u8], start: usize, kind: FrameKind, request: u64) {
     let frame = out
         .get_mut(start..)
         .expect("the frame begins inside its buffer");
@@ -137,9 +136,9 @@ pub(crate) fn fill_header(out: &mut [u8], start: usize, kind: AnyKind, request: 
 
 /// A complete received frame. It borrows its body from the receive buffer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Frame<'a, K = FrameKind> {
+pub struct Frame<'a> {
     /// The kind of the body.
-    pub kind: K,
+    pub kind: FrameKind,
     /// Zero in the frames that `Splitter` returns. The only flag marks a body checksum, which `Splitter` handles
     /// itself.
     pub flags: u16,
@@ -148,23 +147,6 @@ pub struct Frame<'a, K = FrameKind> {
     pub request: u64,
     /// Everything after the header.
     pub body: &'a [u8],
-}
-
-/// A frame whose kind is an `AnyKind`. That enum has all kinds that this version knows, while `FrameKind` lacks the
-/// newer ones.
-pub type AnyFrame<'a> = Frame<'a, AnyKind>;
-
-impl<'a, K: Copy + Into<AnyKind>> Frame<'a, K> {
-    /// Converts this frame to an `AnyFrame`, which is the type that the decoders take.
-    #[must_use]
-    pub fn any(&self) -> AnyFrame<'a> {
-        Frame {
-            kind: self.kind.into(),
-            flags: self.flags,
-            request: self.request,
-            body: self.body,
-        }
-    }
 }
 
 #[cfg(test)]

@@ -1,26 +1,24 @@
-//! What is added to the protocol leaves the released part alone, and what a version does not know has a clear outcome.
-//! The rows called `Example` stand for what later versions add.
+//! What a version does not know of a later version's protocol has a clear outcome.
 
 use crate::admin::{
-    ChainRequest, ClusterMap, Example, KeyspaceSlots, LeaderHint, LogEnd, Map, MapFields, MapGroup,
-    MapNode, MapRequest, OperatorRequest, RecoverStep, ReplicaRecover, Request, SlotMap,
-    SlotMapRequest, Slots, encode, read_answer, write_request,
+    ChainRequest, ClusterMap, KeyspaceSlots, LeaderHint, LogEnd, Map, MapFields, MapGroup, MapNode,
+    MapRequest, OperatorRequest, RecoverStep, ReplicaRecover, Request, SlotMap, SlotMapRequest,
+    Slots, encode, read_answer, write_request,
 };
-use crate::client::{Answer, ClientRequest, ResponseHead, exact_code, response, write_code};
+use crate::client::{Answer, ClientRequest, ResponseHead, response, write_refusal};
 use crate::frame::{HEADER_BYTES, Header, Sender, header};
 use crate::peer::PeerFrame;
 use crate::splitter::FrameFault;
-use crate::{
-    AnyCode, AnyFrame, AnyKind, Code, FrameKind, Hello, HelloKind, Refusal, Splitter, WireError,
-};
+use crate::{Code, Frame, FrameKind, Hello, HelloKind, Refusal, Splitter, WireError};
+use core::assert_matches;
 use margay_types::{ClusterId, GroupId, Incarnation, Index, NodeId, ReplicaNumber, Rules, Term};
 use proptest::prelude::*;
 use zerocopy::{FromBytes, IntoBytes};
 
 const GROUP: GroupId = GroupId::new(7);
 
-fn frame(kind: AnyKind, body: &[u8]) -> AnyFrame<'_> {
-    AnyFrame {
+fn frame(kind: FrameKind, body: &[u8]) -> Frame<'_> {
+    Frame {
         kind,
         flags: 0,
         request: 1,
@@ -36,7 +34,7 @@ fn written(request: &impl Request) -> Vec<u8> {
 
 fn decoded(bytes: &[u8]) -> Result<OperatorRequest, WireError> {
     let mut splitter = Splitter::default();
-    OperatorRequest::decode(&splitter.split_any(bytes).next().unwrap().unwrap())
+    OperatorRequest::decode(&splitter.split(bytes).next().unwrap().unwrap())
 }
 
 fn encoded(value: &impl serde::Serialize) -> Vec<u8> {
@@ -46,42 +44,8 @@ fn encoded(value: &impl serde::Serialize) -> Vec<u8> {
 }
 
 #[test]
-fn the_closed_kinds_and_codes_are_the_released_ones() {
-    let kinds = [
-        0x0101..=0x0106,
-        0x0108..=0x0108,
-        0x010A..=0x010A,
-        0x0107..=0x0107,
-        0x010B..=0x010C,
-        0x0201..=0x0209,
-        0x0301..=0x0302,
-        0x0401..=0x040C,
-    ];
-    let numbers = FrameKind::ALL.iter().map(|kind| kind.number());
-    assert!(numbers.eq(kinds.into_iter().flatten()), "add to `AnyKind`");
-    let codes = [0..=15, 100..=103, 200..=202, 300..=301, 400..=406];
-    let numbers = Code::ALL.iter().map(|code| code.number());
-    assert!(numbers.eq(codes.into_iter().flatten()), "add to `AnyCode`");
-}
-
-#[test]
-fn a_released_number_means_the_same_in_the_types_that_grow() {
-    for number in 0..=u16::MAX {
-        let (kind, code) = (AnyKind::from_number(number), AnyCode::from_number(number));
-        assert!(kind.is_none_or(|kind| kind.number() == number));
-        assert!(code.is_none_or(|code| code.number() == number));
-        assert!(FrameKind::from_number(number).is_none_or(|closed| kind == Some(closed.any())));
-        assert!(
-            Code::from_number(number)
-                .ok()
-                .is_none_or(|closed| code == Some(closed.any()))
-        );
-    }
-}
-
-#[test]
 fn each_kind_has_the_decoder_of_its_sender() {
-    for kind in AnyKind::ALL.iter().copied() {
+    for kind in FrameKind::ALL.iter().copied() {
         let (frame, unknown) = (frame(kind, &[]), Some(kind.unexpected()));
         let known = [
             PeerFrame::decode(&frame).err() != unknown,
@@ -99,31 +63,15 @@ fn each_kind_has_the_decoder_of_its_sender() {
 }
 
 #[test]
-fn an_added_request_reaches_its_group_and_is_unknown_to_a_released_reader() {
-    let asked = Example {
-        group: GROUP,
-        ballot: 9,
-    };
-    let bytes = written(&asked);
-    let request = decoded(&bytes).unwrap();
-    assert_eq!(request.group(), GROUP);
-    assert_eq!(request, OperatorRequest::Example(asked));
-
-    let error = Splitter::default().split(&bytes).find_map(Result::err);
-    let kind = AnyKind::Example.number();
-    assert_eq!(error.unwrap().fault, FrameFault::UnknownKind { kind });
-}
-
-#[test]
 fn a_kind_of_a_later_version_ends_the_stream() {
     let kind = 0x04FE;
-    let mut later = Header::read_from_bytes(&header(AnyKind::Status, 1, 0)).unwrap();
+    let mut later = Header::read_from_bytes(&header(FrameKind::Status, 1, 0)).unwrap();
     later.kind.set(kind);
     later.crc.set(later.checksum());
     let bytes = [later.as_bytes(), &written(&MapRequest)].concat();
     let mut splitter = Splitter::default();
     let frames = splitter
-        .split_any(&bytes)
+        .split(&bytes)
         .map(|frame| frame.map_err(|error| error.fault));
     assert_eq!(
         frames.collect::<Vec<_>>(),
@@ -139,22 +87,8 @@ fn only_the_requests_that_name_a_group_leave_group_0() {
         decoded(&written(&MapRequest)).unwrap().group(),
         GroupId::SYSTEM
     );
-    let of_operators = FrameKind::ALL
-        .iter()
-        .map(|kind| kind.any())
-        .filter(|kind| matches!(kind.sender(), Sender::Operator | Sender::ClientOrOperator));
-    let of_groups: Vec<_> = of_operators
-        .filter(|kind| !OperatorRequest::is_for_cluster(*kind))
-        .collect();
-    assert_eq!(
-        of_groups,
-        [
-            AnyKind::Chain,
-            AnyKind::GroupMembers,
-            AnyKind::ReplicaRecover,
-            AnyKind::GroupSkip
-        ]
-    );
+    assert!(OperatorRequest::is_for_cluster(FrameKind::Status));
+    assert!(!OperatorRequest::is_for_cluster(FrameKind::GroupSkip));
 }
 
 #[test]
@@ -175,51 +109,51 @@ fn the_steps_of_a_recovery_keep_their_bytes_and_no_other_is_read() {
             &[7, 2, 4, 5, 3],
         ),
     ];
-    let read = |body: &[u8]| OperatorRequest::decode(&frame(AnyKind::ReplicaRecover, body));
+    let read = |body: &[u8]| OperatorRequest::decode(&frame(FrameKind::ReplicaRecover, body));
     for (step, body) in steps {
         let asked = ReplicaRecover { group: GROUP, step };
         assert_eq!(encoded(&asked), body);
         assert_eq!(read(body), Ok(OperatorRequest::ReplicaRecover(asked)));
         let longer = read(&[body, &[0]].concat());
-        assert!(matches!(longer, Err(WireError::Trailing { bytes: 1, .. })));
+        assert_matches!(longer, Err(WireError::Trailing { bytes: 1, .. }));
     }
-    assert!(matches!(read(&[7, 3]), Err(WireError::BadBody { .. })));
+    assert_matches!(read(&[7, 3]), Err(WireError::BadBody { .. }));
 }
 
 /// A number outside of the ranges would make a released client close its connection.
 #[test]
-fn every_code_has_a_nearest_released_one() {
-    for code in AnyCode::ALL {
-        assert!(Refusal::nearest_code(code.number()).is_ok(), "{code:?}");
+fn every_code_is_in_a_range() {
+    for code in &Code::ALL[1..] {
+        assert!(
+            Refusal::fallback_for(code.number(), Term::ZERO).is_some(),
+            "{code:?}"
+        );
     }
 }
 
 #[test]
-fn an_added_code_is_read_exactly_or_as_the_nearest() {
+fn a_response_with_an_unknown_code_or_the_code_of_a_hello_is_read_as_the_nearest() {
     let mut out = Vec::new();
-    write_code(
-        &mut out,
-        1,
-        ResponseHead::default(),
-        AnyCode::Example,
-        b"why",
-    );
+    write_refusal(&mut out, 1, ResponseHead::default(), &Refusal::WindowFull);
     let body = &mut out[HEADER_BYTES..];
-    let nearest = Answer::Refused(Refusal::VersionRefused);
-    assert_eq!(exact_code(body), Some((AnyCode::Example, &b"why"[..])));
-    assert_eq!(response(body).unwrap().answer, nearest);
-    body[..2].copy_from_slice(&498_u16.to_le_bytes());
-    assert_eq!(exact_code(body), None);
-    assert_eq!(response(body).unwrap().answer, nearest);
+    for number in [498, Code::TlsOff.number()] {
+        body[..2].copy_from_slice(&number.to_le_bytes());
+        assert_eq!(
+            response(body).unwrap().answer,
+            Answer::Refused(Refusal::VersionRefused)
+        );
+    }
+}
 
-    let hello = Hello::of_client(HelloKind::Peer, ClusterId::ZERO);
-    assert_eq!(Hello::exact_refusal(&hello.encode()), None);
-    let refused = hello.encode_with(Some(AnyCode::Example));
-    assert_eq!(Hello::exact_refusal(&refused), Some(AnyCode::Example));
-    assert_eq!(
-        Hello::decode(&refused).unwrap().refusal,
-        Some(Code::VersionRefused)
-    );
+#[test]
+fn a_hello_keeps_each_code() {
+    for code in &Code::ALL[1..] {
+        let hello = Hello {
+            refusal: Some(*code),
+            ..Hello::of_client(HelloKind::Peer, ClusterId::ZERO)
+        };
+        assert_eq!(Hello::decode(&hello.encode()), Ok(hello));
+    }
 }
 
 fn slot_map() -> SlotMap {
@@ -299,15 +233,15 @@ fn the_map_is_asked_for_and_sent_in_the_released_bytes() {
 #[test]
 fn a_field_of_a_later_version_is_neither_sent_nor_read() {
     for last in [100_u32, 255, 256, u32::MAX] {
-        let asked = OperatorRequest::decode(&frame(AnyKind::Map, &encoded(&last)));
-        assert!(matches!(asked, Err(WireError::BadNumber { .. })), "{last}");
+        let asked = OperatorRequest::decode(&frame(FrameKind::Map, &encoded(&last)));
+        assert_matches!(asked, Err(WireError::BadNumber { .. }), "{last}");
     }
     let fields = MapFields::of_protocol(Rules::SLOTS.number());
     let longer = [encoded(&slot_map()), vec![0]].concat();
     let read = ClusterMap::decode(&longer, fields);
-    assert!(matches!(read, Err(WireError::Trailing { bytes: 1, .. })));
+    assert_matches!(read, Err(WireError::Trailing { bytes: 1, .. }));
     let shorter = ClusterMap::decode(&encoded(&slot_map().map), fields);
-    assert!(matches!(shorter, Err(WireError::BadBody { .. })));
+    assert_matches!(shorter, Err(WireError::BadBody { .. }));
 }
 
 proptest! {
@@ -315,13 +249,12 @@ proptest! {
     fn no_body_of_any_kind_makes_a_decoder_panic(
         body in proptest::collection::vec(prop_oneof![0..4_u8, any::<u8>()], 0..100),
     ) {
-        for kind in AnyKind::ALL {
+        for kind in FrameKind::ALL {
             let frame = frame(*kind, &body);
             let _ = PeerFrame::decode(&frame).map(|frame| frame.group());
             let _ = ClientRequest::decode(&frame).map(|request| request.group());
             let _ = OperatorRequest::decode(&frame).map(|request| request.group());
         }
-        let _ = exact_code(&body);
         let _ = ClusterMap::decode(&body, MapFields::of_protocol(u16::MAX));
     }
 }

@@ -9,7 +9,7 @@
 //!   │ life │ from_shard │ to_shard │ shard_count │ zero │ frame_bytes_max │ moves │ recoveries │ crc │
 //! ```
 //!
-//! `sender` and `receiver` are *incarnations*, the ids of data directories. `life` is a random id of the sender's
+//! `sender` and `receiver` are *incarnations*, the ids of data directories. `boot_id` is a random id of the sender's
 //! process, and changes with each restart. The other fields are documented in `Hello` and `Counts`.
 //!
 //! Zero means *unknown* in `cluster` and `sender`, and *any node* in `receiver`. The checksum covers the 92 bytes
@@ -18,19 +18,15 @@
 //! The response to a hello has the same layout. If the response has a code in `refusal`, the connection is closed
 //! afterwards.
 //!
-//! There are two enums of codes. `AnyCode` has all codes that this version knows, and `Code` has only the older ones. A
-//! code that `Code` lacks is decoded as a *fallback code*, which depends on the range of its number. The module `code`
-//! lists the ranges.
-//!
 //! This module does not check that the ids in a hello are the expected ones. The receiver must do that itself.
 //! [`Hello::common_version`] only compares the protocol versions.
 
-use crate::code::{AnyCode, Code};
+use crate::code::Code;
 use crate::error::WireError;
 use crate::frame::FRAME_BYTES_MAX;
 use crate::layout;
 use crate::refusal::Refusal;
-use margay_types::{ClusterId, Incarnation, ProcessLife, Rules, ShardId};
+use margay_types::{BootId, ClusterId, Incarnation, Rules, ShardId};
 use zerocopy::little_endian::{U16, U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
@@ -57,7 +53,7 @@ const _: () = assert!(
 );
 
 /// The kind of program that opens a connection.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, num_enum::TryFromPrimitive)]
 #[repr(u8)]
 pub enum HelloKind {
     /// A client, which opens sessions and sends commands and queries.
@@ -70,15 +66,10 @@ pub enum HelloKind {
 
 impl HelloKind {
     fn from_number(number: u8) -> Result<Self, WireError> {
-        match number {
-            1 => Ok(Self::Client),
-            2 => Ok(Self::Peer),
-            3 => Ok(Self::Admin),
-            _ => Err(WireError::BadNumber {
-                what: "hello kind",
-                number: u64::from(number),
-            }),
-        }
+        Self::try_from(number).map_err(|_| WireError::BadNumber {
+            what: "hello kind",
+            number: number.into(),
+        })
     }
 }
 
@@ -102,7 +93,7 @@ pub struct Hello {
     pub receiver: Incarnation,
     /// A random id of the sender's process (not a duration). It changes with each restart, and is zero for clients and
     /// operators.
-    pub life: ProcessLife,
+    pub boot_id: BootId,
     /// The shard that sends this hello. It is `ShardId::ANY` for clients and operators.
     pub from_shard: ShardId,
     /// The shard that should respond, or `ShardId::ANY`.
@@ -145,7 +136,7 @@ struct Layout {
     cluster: [u8; 16],
     sender: [u8; 16],
     receiver: [u8; 16],
-    life: U64,
+    boot_id: U64,
     from_shard: U16,
     to_shard: U16,
     shard_count: U16,
@@ -177,7 +168,7 @@ impl Hello {
             cluster,
             sender: Incarnation::ZERO,
             receiver: Incarnation::ZERO,
-            life: ProcessLife::new(0),
+            boot_id: BootId::new(0),
             from_shard: ShardId::ANY,
             to_shard: ShardId::ANY,
             shard_count: 0,
@@ -188,30 +179,23 @@ impl Hello {
     /// Encodes this hello.
     #[must_use]
     pub fn encode(&self) -> [u8; HELLO_BYTES] {
-        self.encode_with(self.refusal.map(Code::any))
+        self.encode_counted(Counts::default())
     }
 
-    /// Encodes this hello with `refusal` instead of `self.refusal`. Use this for a code that `Code` lacks. The `Counts`
-    /// are encoded as zeros.
+    /// Encodes this hello with a node's `counts`.
     #[must_use]
-    pub fn encode_with(&self, refusal: Option<AnyCode>) -> [u8; HELLO_BYTES] {
-        self.encode_counted(refusal, Counts::default())
-    }
-
-    /// Encodes this hello with a node's `counts`, and with `refusal` instead of `self.refusal`.
-    #[must_use]
-    pub fn encode_counted(&self, refusal: Option<AnyCode>, counts: Counts) -> [u8; HELLO_BYTES] {
+    pub fn encode_counted(&self, counts: Counts) -> [u8; HELLO_BYTES] {
         let mut layout = Layout {
             magic: MAGIC,
             protocol_min: U16::new(self.protocol_min),
             protocol_max: U16::new(self.protocol_max),
             kind: self.kind as u8,
             zero_after_kind: 0,
-            refusal: U16::new(refusal.map_or(0, AnyCode::number)),
+            refusal: U16::new(self.refusal.map_or(0, Code::number)),
             cluster: self.cluster.bytes(),
             sender: self.sender.bytes(),
             receiver: self.receiver.bytes(),
-            life: U64::new(self.life.number()),
+            boot_id: U64::new(self.boot_id.number()),
             from_shard: U16::new(self.from_shard.number()),
             to_shard: U16::new(self.to_shard.number()),
             shard_count: U16::new(self.shard_count),
@@ -225,7 +209,7 @@ impl Hello {
         zerocopy::transmute!(layout)
     }
 
-    /// Decodes a hello. A refusal code that `Code` lacks is decoded as the fallback code for its range of numbers. The
+    /// Decodes a hello. An unknown refusal code is decoded as the fallback code for its range of numbers. The
     /// module `code` lists the ranges.
     ///
     /// # Errors
@@ -270,22 +254,12 @@ impl Hello {
             cluster: ClusterId::new(layout.cluster),
             sender: Incarnation::new(layout.sender),
             receiver: Incarnation::new(layout.receiver),
-            life: ProcessLife::new(layout.life.get()),
+            boot_id: BootId::new(layout.boot_id.get()),
             from_shard: ShardId::new(layout.from_shard.get()),
             to_shard: ShardId::new(layout.to_shard.get()),
             shard_count: layout.shard_count.get(),
             frame_bytes_max: layout.frame_bytes_max.get(),
         })
-    }
-
-    /// Returns the exact refusal code in an encoded hello that [`Self::decode`] accepts. Returns `None` if there is no
-    /// refusal, or if this version does not know its code.
-    ///
-    /// In contrast, `decode` replaces a code that `Code` lacks with a fallback code.
-    #[must_use]
-    pub fn exact_refusal(bytes: &[u8; HELLO_BYTES]) -> Option<AnyCode> {
-        let layout: &Layout = zerocopy::transmute_ref!(bytes);
-        AnyCode::from_number(layout.refusal.get()).filter(|code| *code != AnyCode::Done)
     }
 
     /// Returns the counters in an encoded hello that [`Self::decode`] accepts. Between nodes, they are normally the
@@ -306,7 +280,7 @@ impl Hello {
 
     /// Returns whether an *introduction* should take place before the connection is closed with `refusal`. In an
     /// introduction, two nodes exchange their node tables (their lists of the cluster's nodes). See
-    /// [`crate::peer::NodeWord`].
+    /// [`crate::peer::NodeMessage`].
     ///
     /// `own` is the id of the caller's cluster. The result is `true` if all of these hold:
     ///
@@ -347,6 +321,7 @@ const FRAME_BYTES_U32: u32 = FRAME_BYTES_MAX as u32;
 #[cfg(test)]
 mod tests {
     use super::*;
+    use core::assert_matches;
     use proptest::prelude::*;
 
     fn hello() -> Hello {
@@ -358,7 +333,7 @@ mod tests {
             cluster: ClusterId::new([0xc1; 16]),
             sender: Incarnation::new([0x5e; 16]),
             receiver: Incarnation::new([0x4e; 16]),
-            life: ProcessLife::new(0x0807_0605_0403_0201),
+            boot_id: BootId::new(0x0807_0605_0403_0201),
             from_shard: ShardId::new(3),
             to_shard: ShardId::ANY,
             shard_count: 4,
@@ -387,8 +362,9 @@ mod tests {
             let mut bytes = good;
             bytes[bit / 8] ^= 1 << (bit % 8);
             let read = Hello::decode(&bytes);
-            assert!(
-                matches!(read, Err(WireError::BadChecksum { .. })),
+            assert_matches!(
+                read,
+                Err(WireError::BadChecksum { .. }),
                 "bit {bit}: {read:?}"
             );
         }

@@ -8,7 +8,9 @@
 //! * `client` has the requests of clients, the responses, and the events that state machines send to clients.
 //! * `admin` has the requests of operators, which are encoded with postcard.
 //!
-//! This crate only encodes and decodes. It opens no sockets and reads no clock. It buffers received data only in
+//! This crate is internal: programs use the few types that `margay_client` exports.
+//!
+//! It only encodes and decodes. It opens no sockets and reads no clock. It buffers received data only in
 //! [`Splitter`], which reassembles a frame that arrives in several pieces.
 //!
 //! Invariants:
@@ -24,17 +26,7 @@
 //!
 //! # Adding to the protocol
 //!
-//! Applications match the released enums exhaustively, and construct the released structs. So those types are *closed*:
-//! they cannot get new variants or fields. Additions go into an extensible type next to the closed one:
-//!
-//! | addition | closed type | extensible type |
-//! | --- | --- | --- |
-//! | frame kind | [`FrameKind`] | [`AnyKind`], and one of the three enums above |
-//! | operator's request | [`admin::RecoverStep`], for example | [`admin::OperatorRequest`] |
-//! | result code | [`Code`], [`Refusal`] | [`AnyCode`] |
-//! | field of the cluster map (where the groups are) | [`admin::Map`] | [`admin::ClusterMap`] |
-//!
-//! Older versions do not know the addition, so follow these rules:
+//! Nodes and clients of the previous release do not know an addition, so follow these rules:
 //!
 //! * **A new frame kind** needs a new protocol version. Send it only to a receiver whose hello offers that version,
 //!   because an unknown kind closes the connection. All other requests on the connection are then lost. Before it
@@ -73,9 +65,9 @@ pub mod splitter;
 pub mod vanishing;
 
 pub use checksums::Checksums;
-pub use code::{AnyCode, Code};
+pub use code::Code;
 pub use error::WireError;
-pub use frame::{AnyFrame, AnyKind, FRAME_BYTES_MAX, Frame, FrameKind, FrameWriter};
+pub use frame::{FRAME_BYTES_MAX, Frame, FrameKind, FrameWriter};
 pub use hello::{Hello, HelloKind};
 pub use refusal::Refusal;
 pub use splitter::Splitter;

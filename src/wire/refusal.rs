@@ -144,8 +144,7 @@ impl Refusal {
     /// Access is denied. The principal (the identity in the sender's certificate) lacks the role for this request, or
     /// the session belongs to another principal.
     ///
-    /// This is a constant, because a new variant would break applications that match `Refusal` exhaustively. It reuses
-    /// `UnknownPeer`, which clients get for no other reason.
+    /// On the wire this is `UnknownPeer`, which clients get for no other reason.
     pub const DENIED: Self = Self::UnknownPeer;
 
     /// Returns the result code of this refusal.
@@ -338,7 +337,7 @@ impl Refusal {
         }
         #[expect(
             clippy::wildcard_enum_match_arm,
-            reason = "`without_detail` is the exhaustive list; only `Done` is left"
+            reason = "`without_detail` is the exhaustive list; only the codes of hellos are left"
         )]
         let refusal = match code {
             Code::NotLeader => Self::NotLeader {
@@ -367,12 +366,14 @@ impl Refusal {
                     sequence: SequenceNumber::new(sequence.get()),
                 }
             }
-            _ => return Ok(None),
+            Code::Done => return Ok(None),
+            _ => return Ok(Self::fallback_for(code.number(), term)),
         };
         Ok(Some(refusal))
     }
 
-    /// Returns the refusal for a code that has no detail. Returns `None` for `Done`, and for codes that have a detail.
+    /// Returns the refusal for a code that has no detail. Returns `None` for `Done`, for codes that have a detail, and
+    /// for codes that only a hello can have.
     #[must_use]
     pub const fn without_detail(code: Code) -> Option<Self> {
         Some(match code {
@@ -383,7 +384,13 @@ impl Refusal {
             | Code::Overloaded
             | Code::NoSpace
             | Code::CommandTooLarge
-            | Code::NextIs => return None,
+            | Code::NextIs
+            | Code::TlsRequired
+            | Code::TlsOff
+            | Code::NotANode
+            | Code::WrongHost
+            | Code::TwinConnected
+            | Code::MovedAway => return None,
             Code::WindowFull => Self::WindowFull,
             Code::BadOperation => Self::BadOperation,
             Code::UnknownGroup => Self::UnknownGroup,

@@ -13,7 +13,7 @@
 //! * After a [`FrameError`], no more frames are returned, because the start of the next frame is unknown.
 
 use crate::checksums::{HAS_CHECKSUM, covered_bytes};
-use crate::frame::{AnyKind, FRAME_BYTES_MAX, Frame, FrameKind, HEADER_BYTES, Header};
+use crate::frame::{FRAME_BYTES_MAX, Frame, FrameKind, HEADER_BYTES, Header};
 use margay_types::checksum::crc32c;
 use margay_types::mutant::{self, Mutant};
 use thiserror::Error;
@@ -63,11 +63,11 @@ pub struct FrameError {
     pub fault: FrameFault,
 }
 
-/// A header that passed every check. `K` is the type of the frame's kind: `FrameKind` or `AnyKind`.
+/// A header that passed every check.
 #[derive(Clone, Copy)]
-struct ValidHeader<K> {
+struct ValidHeader {
     length: usize,
-    kind: K,
+    kind: FrameKind,
     request: u64,
     /// The checksum of the body, if there is one.
     body_crc: Option<u32>,
@@ -76,7 +76,7 @@ struct ValidHeader<K> {
     covered_bytes: usize,
 }
 
-impl<K: TryFrom<u16>> ValidHeader<K> {
+impl ValidHeader {
     #[inline(always)]
     fn new(header: &Header, max: usize) -> Result<Self, FrameFault> {
         let computed = header.checksum();
@@ -98,7 +98,8 @@ impl<K: TryFrom<u16>> ValidHeader<K> {
             _ => return Err(FrameFault::Reserved),
         };
         let number = header.kind.get();
-        let kind = K::try_from(number).map_err(|_| FrameFault::UnknownKind { kind: number })?;
+        let kind =
+            FrameKind::from_number(number).ok_or(FrameFault::UnknownKind { kind: number })?;
         Ok(Self {
             length: size_bytes,
             kind,
@@ -110,7 +111,7 @@ impl<K: TryFrom<u16>> ValidHeader<K> {
 
     /// Verifies the checksum of `body`, if the header has one, and builds the frame.
     #[inline(always)]
-    fn frame(self, body: &[u8]) -> Result<Frame<'_, K>, FrameFault> {
+    fn frame(self, body: &[u8]) -> Result<Frame<'_>, FrameFault> {
         if let Some(stored) = self.body_crc {
             let computed = crc32c(body.get(..self.covered_bytes).unwrap_or(body));
             if stored != computed && !mutant::is(Mutant::BodyUnchecked) {
@@ -126,7 +127,7 @@ impl<K: TryFrom<u16>> ValidHeader<K> {
     }
 }
 
-impl<K: core::fmt::Debug> core::fmt::Debug for ValidHeader<K> {
+impl core::fmt::Debug for ValidHeader {
     fn fmt(&self, formatter: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
         write!(formatter, "{:?} of {} bytes", self.kind, self.length)
     }
@@ -192,18 +193,7 @@ impl Splitter {
     ///
     /// The caller must exhaust the iterator, unless it closes the connection. If the iterator is dropped early, the
     /// rest of the piece is lost.
-    pub fn split_any<'a>(&'a mut self, piece: &'a [u8]) -> Frames<'a, AnyKind> {
-        self.split_as(piece)
-    }
-
-    /// Works like `split_any`, but accepts only the subset of frame kinds that is in [`FrameKind`]. Reports any other
-    /// kind as unknown. Use `split_any` to accept all kinds.
     pub fn split<'a>(&'a mut self, piece: &'a [u8]) -> Frames<'a> {
-        self.split_as(piece)
-    }
-
-    /// Implements `split` and `split_any`. `K` determines which frame kinds are accepted.
-    fn split_as<'a, K: TryFrom<u16>>(&'a mut self, piece: &'a [u8]) -> Frames<'a, K> {
         if self.buffer_bytes() > REUSED_BUFFER_BYTES_MAX {
             self.free_unneeded_buffers();
         }
@@ -258,10 +248,7 @@ impl Splitter {
     /// Moves bytes from `rest` to the incomplete frame in `partial`. If that completes the frame, moves the frame to
     /// `completed` and returns its header. Returns `None` if more bytes are needed, and an error if the header is
     /// invalid.
-    fn reassemble<K: TryFrom<u16>>(
-        &mut self,
-        rest: &mut &[u8],
-    ) -> Option<Result<ValidHeader<K>, FrameError>> {
+    fn reassemble(&mut self, rest: &mut &[u8]) -> Option<Result<ValidHeader, FrameError>> {
         fill(&mut self.partial, HEADER_BYTES, rest);
         let (header, _) = Header::ref_from_prefix(&self.partial).ok()?;
         let valid_header = match ValidHeader::new(header, self.frame_bytes_max) {
@@ -301,13 +288,13 @@ fn fill(buffer: &mut Vec<u8>, target_len: usize, rest: &mut &[u8]) {
 }
 
 /// A frame that began in an earlier piece, with all its bytes.
-type CompletedFrame<'a, K> = (ValidHeader<K>, &'a [u8]);
+type CompletedFrame<'a> = (ValidHeader, &'a [u8]);
 
 /// An iterator over the frames that one piece of received bytes contains or completes, in order.
 #[derive(Debug)]
-pub struct Frames<'a, K = FrameKind> {
+pub struct Frames<'a> {
     /// The frame that began in an earlier piece, or the error in its header. It is returned first.
-    first: Option<Result<CompletedFrame<'a, K>, FrameError>>,
+    first: Option<Result<CompletedFrame<'a>, FrameError>>,
     /// The bytes of the piece that have not been split yet.
     rest: &'a [u8],
     /// The splitter's buffer, which receives an incomplete frame at the end of the piece.
@@ -319,15 +306,15 @@ pub struct Frames<'a, K = FrameKind> {
     is_broken: &'a mut bool,
 }
 
-impl<'a, K: TryFrom<u16>> Frames<'a, K> {
+impl<'a> Frames<'a> {
     /// Advances the offset past the frame in `bytes`, which includes the header. Returns the frame, or an error if its
     /// body does not match its checksum.
     #[inline(always)]
     fn take_frame(
         &mut self,
-        valid_header: ValidHeader<K>,
+        valid_header: ValidHeader,
         bytes: &'a [u8],
-    ) -> Result<Frame<'a, K>, FrameError> {
+    ) -> Result<Frame<'a>, FrameError> {
         let at = *self.at;
         *self.at += valid_header.length as u64;
         let frame = valid_header.frame(bytes.get(HEADER_BYTES..).unwrap_or_default());
@@ -343,8 +330,8 @@ impl<'a, K: TryFrom<u16>> Frames<'a, K> {
     }
 }
 
-impl<'a, K: TryFrom<u16>> Iterator for Frames<'a, K> {
-    type Item = Result<Frame<'a, K>, FrameError>;
+impl<'a> Iterator for Frames<'a> {
+    type Item = Result<Frame<'a>, FrameError>;
 
     #[inline(always)]
     fn next(&mut self) -> Option<Self::Item> {

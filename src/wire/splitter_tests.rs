@@ -1,5 +1,6 @@
 use super::*;
 use crate::frame::{FrameWriter, header};
+use core::assert_matches;
 use proptest::prelude::*;
 
 fn frames_of(bodies: &[Vec<u8>]) -> Vec<u8> {
@@ -98,10 +99,7 @@ fn an_error_names_the_place_in_the_stream() {
     stream.extend_from_slice(&[0; HEADER_BYTES]);
     let error = fault_of(&stream);
     assert_eq!(error.at, at);
-    assert!(matches!(
-        error.fault,
-        FrameFault::BadChecksum { stored: 0, .. }
-    ));
+    assert_matches!(error.fault, FrameFault::BadChecksum { stored: 0, .. });
 }
 
 #[test]

@@ -4,6 +4,7 @@
 
 mod types;
 
+use core::assert_matches;
 use margay::testing::Cluster;
 use margay_client::{ClientError, EventError, Options, Refusal, sync};
 use margay_machine::{
@@ -318,8 +319,5 @@ fn a_machine_is_accepted_under_the_name_that_the_server_has_given_it() {
     let client = sync::Client::connect_with(&cluster.endpoints(), options(), PATIENCE).unwrap();
     assert!(client.keyspace::<Map>("keys").is_ok());
     let refused = client.keyspace::<Locks>("keys");
-    assert!(
-        matches!(refused, Err(ClientError::NoKeyspace(_))),
-        "{refused:?}"
-    );
+    assert_matches!(refused, Err(ClientError::OtherMachine { .. }));
 }

@@ -8,7 +8,7 @@ use margay_client::operator;
 use margay_types::{ClusterId, GroupId, Incarnation, Rules, ShardId};
 use margay_wire::admin::{Formation, NodeInfo};
 use margay_wire::hello::{HELLO_BYTES, Hello, HelloKind};
-use margay_wire::peer::{ChainSays, ChainWord, Envelope, write_chains};
+use margay_wire::peer::{ChainBody, ChainMessage, Envelope, write_chains};
 use margay_wire::{Code, FrameKind, frame};
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -38,7 +38,7 @@ fn dialing_hello(from: &Node, to: &Node) -> Hello {
     Hello {
         sender: info(from).incarnation,
         receiver: info(to).incarnation,
-        life: info(from).life,
+        boot_id: info(from).boot_id,
         from_shard: ShardId::FIRST,
         to_shard: ShardId::FIRST,
         shard_count: 1,
@@ -259,7 +259,7 @@ fn a_node_whose_replica_of_group_0_is_outvoted_ends_with_24() {
     let mut cluster = Cluster::with_groups(1);
     let (from, to) = (&cluster.nodes[0], &cluster.nodes[2]);
     let number = |node| replica(node, GroupId::SYSTEM).expect("it has one").replica;
-    let word = ChainWord {
+    let word = ChainMessage {
         envelope: Envelope {
             group: GroupId::SYSTEM,
             from: number(from),
@@ -267,7 +267,7 @@ fn a_node_whose_replica_of_group_0_is_outvoted_ends_with_24() {
         },
         index: replica(to, GroupId::SYSTEM).expect("it has one").applied,
         chain: [7; 16],
-        says: ChainSays::NotYours,
+        content: ChainBody::NotYours,
     };
     // With the hello, because the true peer soon takes its place again.
     let mut said = dialing_hello(from, to).encode().to_vec();

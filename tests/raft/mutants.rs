@@ -64,7 +64,7 @@ const BY_SCRIPT: [(Mutant, &str); 20] = [
         "a_fenced_replica_is_whole_when_it_holds_what_is_committed",
     ),
     (
-        Mutant::EarlierLifeUnnoticed,
+        Mutant::RestartUnnoticed,
         "a_read_of_an_earlier_life_is_not_answered_in_the_next",
     ),
     (

@@ -5,6 +5,7 @@ use crate::client::{Client, GROUP, Told, formed, formed_by, group, keyspace, lea
 use crate::machine::SESSIONS_MAX;
 use crate::program::Program;
 use crate::world::World;
+use core::assert_matches;
 use margay_client::Strategy;
 use margay_engine::codes::Code;
 use margay_engine::limits::AUDIT_WAITING_MAX;
@@ -23,17 +24,17 @@ use margay_wire::client::{
     Attach, Attached, ClientRequest, Close, Command, Identify, LaterQuery, Listen, LooseCommand,
     Open, QueryLevel, Receipt, RecentQuery, Renew,
 };
-use margay_wire::frame::{AnyKind, Sender, header};
+use margay_wire::frame::{FrameKind, Sender, header};
 use margay_wire::{Refusal, Splitter};
 use std::collections::BTreeSet;
 
 const DENIED: Told = Told::Refused(Refusal::DENIED);
 /// What the role `backup` may ask, besides what any role may.
-const SAVING: [AnyKind; 4] = [
-    AnyKind::BackupStep,
-    AnyKind::HoldStep,
-    AnyKind::BackupFinished,
-    AnyKind::AccessList,
+const SAVING: [FrameKind; 4] = [
+    FrameKind::BackupStep,
+    FrameKind::HoldStep,
+    FrameKind::BackupFinished,
+    FrameKind::AccessList,
 ];
 
 /// A principal whose name begins with `root` needs no roles.
@@ -99,7 +100,7 @@ fn of_operator<R: Request>(request: &R) -> Vec<u8> {
 
 /// The shortest request of zeros of each kind, which is for group 0 or a keyspace without a name.
 fn blank_requests() -> Vec<(Rank, Vec<u8>)> {
-    use AnyKind as Kind;
+    use FrameKind as Kind;
     let of_operators =
         |it: &&Kind| [Sender::Operator, Sender::ClientOrOperator].contains(&it.sender());
     let request = |kind: &Kind| {
@@ -107,7 +108,7 @@ fn blank_requests() -> Vec<(Rank, Vec<u8>)> {
             (0..200).map(|count| [&header(*kind, 1, count)[..], &vec![0; count]].concat());
         let decodes = |bytes: &Vec<u8>| {
             let mut splitter = Splitter::default();
-            OperatorRequest::decode(&splitter.split_any(bytes).next().unwrap().unwrap()).is_ok()
+            OperatorRequest::decode(&splitter.split(bytes).next().unwrap().unwrap()).is_ok()
         };
         let open = [Kind::Map, Kind::NodeInfo];
         #[rustfmt::skip]
@@ -239,7 +240,7 @@ fn clients_requests(client: &Client, attached: Attached) -> Vec<(Rank, Vec<u8>)>
         &[0, 0],
     ]
     .concat();
-    let as_kind = |kind: AnyKind, bytes: Vec<u8>| {
+    let as_kind = |kind: FrameKind, bytes: Vec<u8>| {
         let body = &bytes[header(kind, 1, 0).len()..];
         [&header(kind, 1, body.len())[..], body].concat()
     };
@@ -247,12 +248,12 @@ fn clients_requests(client: &Client, attached: Attached) -> Vec<(Rank, Vec<u8>)>
         frame(|out, number| open.write(out, number)),
         frame(|out, number| attach.write(out, number)),
         as_kind(
-            AnyKind::ReaderAttach,
+            FrameKind::ReaderAttach,
             frame(|out, number| attach.write(out, number)),
         ),
         frame(|out, number| listen.write(out, number)),
         as_kind(
-            AnyKind::ReaderListen,
+            FrameKind::ReaderListen,
             frame(|out, number| listen.write(out, number)),
         ),
         frame(|out, number| Receipt::new(listen, Index::ZERO, NodeId::new(0)).write(out, number)),
@@ -273,9 +274,9 @@ fn clients_requests(client: &Client, attached: Attached) -> Vec<(Rank, Vec<u8>)>
 }
 
 /// Sends a frame, and returns its kind and whether it was denied. A denial must come before anything is logged.
-fn is_denied(world: &mut World, client: &Client, bytes: Vec<u8>) -> (AnyKind, bool) {
+fn is_denied(world: &mut World, client: &Client, bytes: Vec<u8>) -> (FrameKind, bool) {
     let mut splitter = Splitter::default();
-    let frame = splitter.split_any(&bytes).next().unwrap().unwrap();
+    let frame = splitter.split(&bytes).next().unwrap().unwrap();
     let (kind, decodes) = (frame.kind, ClientRequest::decode(&frame).is_ok());
     assert!(
         decodes || OperatorRequest::decode(&frame).is_ok(),
@@ -333,7 +334,7 @@ fn every_kind_of_request_needs_its_role() {
             .into_iter()
             .map(|it| (&client, it));
         let of_operator = operators_requests().into_iter().map(|it| (&operator, it));
-        let mut kinds = BTreeSet::from([AnyKind::KeepAlive.number()]);
+        let mut kinds = BTreeSet::from([FrameKind::KeepAlive.number()]);
         for (asker, (least, bytes)) in of_client.chain(of_operator).collect::<Vec<_>>() {
             let (kind, is_denied) = is_denied(&mut world, asker, bytes);
             let saves = grant == Some(("*", Role::Backup)) && SAVING.contains(&kind);
@@ -344,8 +345,8 @@ fn every_kind_of_request_needs_its_role() {
             );
             kinds.insert(kind.number());
         }
-        let is_asked = |it: &&AnyKind| ![Sender::Peer, Sender::Server].contains(&it.sender());
-        assert_eq!(kinds.len(), AnyKind::ALL.iter().filter(is_asked).count());
+        let is_asked = |it: &&FrameKind| ![Sender::Peer, Sender::Server].contains(&it.sender());
+        assert_eq!(kinds.len(), FrameKind::ALL.iter().filter(is_asked).count());
     }
 }
 
@@ -405,8 +406,9 @@ fn a_node_that_has_not_heard_from_group_0_neither_allows_nor_denies() {
         let mut client = client(&mut world, place, name);
         let request = client.send_open(&mut world, 5_000);
         let told = client.wait(&mut world, request);
-        assert!(
-            matches!(told, Told::Refused(Refusal::NotReady { .. })),
+        assert_matches!(
+            told,
+            Told::Refused(Refusal::NotReady { .. }),
             "{name}: {told:?}"
         );
     }
@@ -414,7 +416,7 @@ fn a_node_that_has_not_heard_from_group_0_neither_allows_nor_denies() {
     world.cuts.clear();
     world.steps(200);
     assert_eq!(ask(&mut world, place, "former"), DENIED);
-    assert!(matches!(ask(&mut world, place, "new"), Told::Done(_)));
+    assert_matches!(ask(&mut world, place, "new"), Told::Done(_));
 }
 
 fn attach(world: &mut World, client: &mut Client, session: SessionId) -> Told {
@@ -437,10 +439,7 @@ fn a_session_belongs_to_the_first_principal_that_has_it_under_any_leader() {
         let session = opener.open(&mut world).attached.session;
         if is_plain_at_first {
             let mut owner = client(&mut world, first, "root-a");
-            assert!(matches!(
-                attach(&mut world, &mut owner, session),
-                Told::Done(_)
-            ));
+            assert_matches!(attach(&mut world, &mut owner, session), Told::Done(_));
         }
         world.steps(5);
         world.crash(first);
@@ -455,7 +454,7 @@ fn a_session_belongs_to_the_first_principal_that_has_it_under_any_leader() {
         }
         let mut plain = Client::connect(&mut world, next, 2);
         for it in [&mut client(&mut world, next, "root-a"), &mut plain] {
-            assert!(matches!(attach(&mut world, it, session), Told::Done(_)));
+            assert_matches!(attach(&mut world, it, session), Told::Done(_));
         }
     }
 }
@@ -523,7 +522,7 @@ fn actions_without_a_quorum_are_audited_later_and_those_beyond_the_limit_are_cou
         .map(|(_, bytes)| bytes)
         .find(|bytes| {
             let mut splitter = Splitter::default();
-            splitter.split_any(bytes).next().unwrap().unwrap().kind == AnyKind::GroupAcknowledge
+            splitter.split(bytes).next().unwrap().unwrap().kind == FrameKind::GroupAcknowledge
         });
     let mut names: Vec<String> = (0..AUDIT_WAITING_MAX + 5)
         .map(|it| format!("root{it}"))
@@ -604,10 +603,7 @@ fn a_flood_of_commands_does_not_hide_one() {
     }
     let request = ted.send_admin(&mut world, &creation("t-hidden"));
     let told = ted.wait(&mut world, request);
-    assert!(
-        matches!(told, Told::Refused(Refusal::NotReady { .. })),
-        "{told:?}"
-    );
+    assert_matches!(told, Told::Refused(Refusal::NotReady { .. }));
     let root = &mut operator(&mut world, place, "root");
     root.insist(&mut world, &creation("other"));
     assert!(is_audited(&mut world, "other"));
@@ -631,9 +627,6 @@ fn of_two_principals_that_open_with_one_id_at_once_the_second_is_denied() {
     let [leader, ..] = roles(&mut world);
     let mut both = ["root-a", "root-b"].map(|name| client(&mut world, leader, name));
     let requests = both.each_mut().map(|it| it.send_open(&mut world, 5_000));
-    assert!(matches!(
-        both[0].wait(&mut world, requests[0]),
-        Told::Done(_)
-    ));
+    assert_matches!(both[0].wait(&mut world, requests[0]), Told::Done(_));
     assert_eq!(both[1].wait(&mut world, requests[1]), DENIED);
 }

@@ -65,7 +65,7 @@ impl Busy {
         let mut all = self.world.overheard.replace(Vec::new()).unwrap();
         all.retain(|(from, to, _)| (*from, *to) == (self.leader, (self.leader + 1) % 3));
         let bytes: Vec<u8> = all.into_iter().flat_map(|(.., bytes)| bytes).collect();
-        for frame in Splitter::default().split_any(&bytes) {
+        for frame in Splitter::default().split(&bytes) {
             let frame = PeerFrame::decode(&frame.unwrap()).unwrap();
             if let PeerFrame::Append(envelope, append, _) = frame
                 && envelope.group == GROUP

@@ -1,4 +1,9 @@
-//! Checks what each kind of connection may request, and for which group. Every kind of frame is sent on each of them.
+//! Checks what each kind of connection may request, and for which group. Many kinds of frame are sent on each of them.
+
+#![expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "all other kinds are treated alike"
+)]
 
 use crate::client::{Client, GROUP, Told, formed, keyspace, leader_of};
 use crate::world::World;
@@ -24,6 +29,12 @@ const DAMAGED: GroupId = GroupId::new(77);
 const UNKNOWN: GroupId = GroupId::new(78);
 /// An attachment that belongs to no session.
 const ATTACHMENT: Attachment = Attachment(5);
+
+/// The kinds for which `write` has a body. `access.rs` checks who may send the other requests.
+fn kinds() -> impl Iterator<Item = FrameKind> {
+    let all = FrameKind::ALL.iter().copied();
+    all.take_while(|it| *it != FrameKind::PeerNodes)
+}
 
 /// Writes a valid frame of this kind. It names the group if frames of this kind name one. Frames that only servers
 /// write are empty.
@@ -80,19 +91,7 @@ fn write(out: &mut Vec<u8>, number: u64, (kind, group): (FrameKind, GroupId), ge
             write_of_client(out, number, kind, group);
             return;
         }
-        FrameKind::PeerAppend
-        | FrameKind::PeerMessages
-        | FrameKind::PeerChains
-        | FrameKind::PeerRoom
-        | FrameKind::PeerRest
-        | FrameKind::PeerInvitation
-        | FrameKind::PeerStamps
-        | FrameKind::PeerStream
-        | FrameKind::PeerPleas
-        | FrameKind::PeerPlaces
-        | FrameKind::PeerMissing
-        | FrameKind::Response
-        | FrameKind::Event => {
+        _ => {
             out.extend_from_slice(&header(kind, number, 0));
             return;
         }
@@ -209,38 +208,7 @@ fn expected(is_operator: bool, kind: FrameKind, group: GroupId) -> Result<(), Re
         {
             false
         }
-        FrameKind::Open
-        | FrameKind::Attach
-        | FrameKind::Command
-        | FrameKind::Query
-        | FrameKind::KeepAlive
-        | FrameKind::Listen
-        | FrameKind::LooseCommand
-        | FrameKind::Close
-        | FrameKind::Bootstrap
-        | FrameKind::KeyspaceCreate
-        | FrameKind::KeyspaceList
-        | FrameKind::Status
-        | FrameKind::Chain
-        | FrameKind::Upgrade
-        | FrameKind::GroupMembers
-        | FrameKind::GroupSkip
-        | FrameKind::KeyspaceDelete
-        | FrameKind::NodeReplace
-        | FrameKind::ReplicaRecover
-        | FrameKind::PeerAppend
-        | FrameKind::PeerMessages
-        | FrameKind::PeerChains
-        | FrameKind::PeerRoom
-        | FrameKind::PeerRest
-        | FrameKind::PeerInvitation
-        | FrameKind::PeerStamps
-        | FrameKind::PeerStream
-        | FrameKind::PeerPleas
-        | FrameKind::PeerPlaces
-        | FrameKind::PeerMissing
-        | FrameKind::Response
-        | FrameKind::Event => return Err(Refusal::BadRequest),
+        _ => return Err(Refusal::BadRequest),
     };
     match group {
         GroupId::SYSTEM if names_group && !is_operator => Err(Refusal::BadRequest),
@@ -270,7 +238,7 @@ fn each_asker_gets_what_is_for_it_and_nothing_else() {
     let genesis = world.genesis().encode();
     let mut number = 0;
     for is_operator in [false, true] {
-        for kind in FrameKind::ALL.iter().copied() {
+        for kind in kinds() {
             for group in [GroupId::SYSTEM, GROUP, DAMAGED, UNKNOWN] {
                 number += 1;
                 let mut asker = if is_operator {
@@ -305,7 +273,7 @@ fn a_peer_is_neither_a_client_nor_an_operator() {
         [0, 1].map(|at| (of(at).sessions, of(at).last))
     };
     let before = state(&mut world);
-    for kind in FrameKind::ALL.iter().copied() {
+    for kind in kinds() {
         if kind.number() >= FrameKind::Open.number() {
             for (group, leader) in groups.into_iter().zip(leaders) {
                 let mut bytes = Vec::new();

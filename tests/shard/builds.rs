@@ -4,6 +4,7 @@ use crate::client::{Client, GROUP, Told, formed, leader_of};
 use crate::forgetting::{SECOND, Scene, health, standing};
 use crate::memory::{state, until_equal};
 use crate::world::World;
+use core::assert_matches;
 use margay_engine::codes::Code;
 use margay_engine::limits::{MemoryUse, SHRINK_TICKS};
 use margay_engine::storage::payload::ChunkHeader;
@@ -12,7 +13,7 @@ use margay_machine::Stopped;
 use margay_raft::Standing;
 use margay_types::GroupId;
 use margay_wire::client::{Query, QueryLevel};
-use margay_wire::{AnyKind, Refusal, Splitter};
+use margay_wire::{FrameKind, Refusal, Splitter};
 use std::ops::RangeInclusive;
 
 const SMALL: GroupId = GroupId::new(2);
@@ -24,11 +25,11 @@ pub(crate) fn enlarge(world: &mut World) {
     let sessions = client.open_many(world, 2);
     for sequence in 1..=30 {
         let request = client.count(world, sessions[1], (sequence, 1), 60_000);
-        assert!(matches!(client.wait(world, request), Told::Done(_)));
+        assert_matches!(client.wait(world, request), Told::Done(_));
     }
     for sequence in 1..=60 {
         let request = client.count_large(world, sessions[0], sequence, 200 << 10);
-        assert!(matches!(client.wait(world, request), Told::Done(_)));
+        assert_matches!(client.wait(world, request), Told::Done(_));
     }
     world.steps(SECOND);
 }
@@ -83,15 +84,9 @@ fn a_small_group_answers_while_the_machine_of_a_large_one_is_built() {
     let mut late = Client::connect(&mut world, 0, 2);
     let request = late.send_open(&mut world, 5_000);
     let told = late.wait(&mut world, request);
-    assert!(
-        matches!(told, Told::Refused(Refusal::NotReady { .. })),
-        "{told:?}"
-    );
+    assert_matches!(told, Told::Refused(Refusal::NotReady { .. }));
     let told = ask(&mut world, GROUP);
-    assert!(
-        matches!(&told, Told::Done(count) if count[..] == [90]),
-        "{told:?}"
-    );
+    assert_matches!(&told, Told::Done(count) if count[..] == [90]);
     assert_eq!(world.shard(0).sample().starting_replicas, 0);
     assert_eq!(health(&mut world, 0), []);
 }
@@ -109,7 +104,7 @@ fn a_replica_whose_machine_is_built_stores_entries_and_is_offered_no_state() {
     world.overheard = Some(Vec::new());
     world.steps(3 * SECOND);
     let request = client.count(&mut world, session, (1, 1), 0);
-    assert!(matches!(client.wait(&mut world, request), Told::Done(_)));
+    assert_matches!(client.wait(&mut world, request), Told::Done(_));
     assert!(is_being_built(&mut world, follower));
     world.nodes[follower].holds_tasks = false;
     world.until("it has applied all", |world| {
@@ -119,8 +114,8 @@ fn a_replica_whose_machine_is_built_stores_entries_and_is_offered_no_state() {
         let mut splitter = Splitter::default();
         assert!(
             splitter
-                .split_any(&bytes)
-                .all(|it| it.unwrap().kind != AnyKind::PeerStream)
+                .split(&bytes)
+                .all(|it| it.unwrap().kind != FrameKind::PeerStream)
         );
     }
 }
@@ -146,7 +141,7 @@ fn members_whose_machines_are_built_do_not_count_as_lacking_memory() {
         world.steps(SECOND);
         let request = client.count(&mut world, session, (sequence, 1), 0);
         let told = client.wait(&mut world, request);
-        assert!(matches!(told, Told::Done(_)), "{told:?}");
+        assert_matches!(told, Told::Done(_));
     }
     assert!(is_being_built(&mut world, follower) && is_being_built(&mut world, other));
 }
@@ -222,7 +217,7 @@ fn write_in_turn<const N: usize>(
         for (client, session) in &mut writers {
             let request = client.count_large(world, *session, sequence, 20 << 10);
             let told = client.wait(world, request);
-            assert!(matches!(told, Told::Done(_)), "{sequence}: {told:?}");
+            assert_matches!(told, Told::Done(_), "{sequence}: {told:?}");
         }
     }
 }
@@ -237,7 +232,7 @@ fn large_groups_replay_together_only_if_they_can_share_a_long_read() {
         let session = client.open_many(&mut world, 1)[0];
         for sequence in 1..=30 {
             let request = client.count(&mut world, session, (sequence, 1), 60_000);
-            assert!(matches!(client.wait(&mut world, request), Told::Done(_)));
+            assert_matches!(client.wait(&mut world, request), Told::Done(_));
         }
     }
     write_in_turn(&mut world, [GROUP, SMALL], 1..=200);

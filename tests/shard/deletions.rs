@@ -3,6 +3,7 @@
 use crate::client::{Client, GROUP, Told, create, formed, formed_by, group, keyspace, leader_of};
 use crate::replacing::{begin, finish};
 use crate::world::{World, log_options};
+use core::assert_matches;
 use margay_engine::codes::Code;
 use margay_engine::limits::{RESERVE_SEGMENTS, STAMPS_PER_FRAME_MAX};
 use margay_engine::storage::record::{RecordKind, RecordView};
@@ -14,8 +15,8 @@ use margay_wire::admin::{
     KeyspaceDeleted, KeyspaceListRequest, StatusRequest,
 };
 use margay_wire::client::QueryLevel;
-use margay_wire::frame::AnyKind;
-use margay_wire::peer::{StampWord, write_stamps};
+use margay_wire::frame::FrameKind;
+use margay_wire::peer::{StampMessage, write_stamps};
 use margay_wire::refusal::Refusal;
 
 /// Deletes the keyspace of the tests.
@@ -61,7 +62,7 @@ fn a_deleted_keyspace_ends_its_sessions_and_leaves_its_name() {
     let mut client = Client::connect(&mut world, leader, 1);
     let session = client.open(&mut world);
     let request = client.count(&mut world, session, (1, 1), 0);
-    assert!(matches!(client.wait(&mut world, request), Told::Done(_)));
+    assert_matches!(client.wait(&mut world, request), Told::Done(_));
     delete(&mut world);
     for id in [1, 2].map(GroupId::new) {
         world.until("the group is gone", |world| is_gone(world, id));
@@ -134,7 +135,7 @@ fn a_follower_that_has_missed_the_seal_answers_no_linearizable_query() {
     let mut client = Client::connect(&mut world, follower, 1);
     let request = client.query(&mut world, QueryLevel::Linearizable);
     let told = client.wait(&mut world, request);
-    assert!(matches!(told, Told::Refused(_)), "{told:?}");
+    assert_matches!(told, Told::Refused(_));
 }
 
 /// The previous release could not read the entry, and a node must be able to go back to it.
@@ -156,7 +157,7 @@ fn a_quiet_node_gives_back_the_room_of_a_deleted_keyspace() {
     let session = client.open(&mut world);
     for sequence in 1..=12 {
         let request = client.count_large(&mut world, session, sequence, 200 << 10);
-        assert!(matches!(client.wait(&mut world, request), Told::Done(_)));
+        assert_matches!(client.wait(&mut world, request), Told::Done(_));
     }
     let least = 1 + log_options().spares + RESERVE_SEGMENTS;
     assert!(world.nodes[0].segments() > least + 1);
@@ -193,7 +194,7 @@ fn a_deleted_group_is_not_created_again() {
             ..keyspace(1)
         };
         let told = operator.insist(&mut world, &asked);
-        assert!(matches!(told, KeyspaceCreated::Created(_)), "{told:?}");
+        assert_matches!(told, KeyspaceCreated::Created(_));
     }
     world.until("a checkpoint has the keyspace", |world| {
         let status = group(world, 0, GroupId::SYSTEM)?;
@@ -248,7 +249,7 @@ fn no_group_is_filled_by_another_one_of_its_number() {
     let session = client.open(&mut world);
     for sequence in 1..=20 {
         let request = client.count(&mut world, session, (sequence, 1), 0);
-        assert!(matches!(client.wait(&mut world, request), Told::Done(_)));
+        assert_matches!(client.wait(&mut world, request), Told::Done(_));
     }
     world.crash(0);
     world.node(0).disk = older.crash(&CrashLoss::All(CrashOutcome::Lost));
@@ -342,7 +343,7 @@ fn a_node_that_carried_out_another_history_creates_nothing() {
         ..keyspace(1)
     };
     let told = operator.insist(&mut world, &asked);
-    assert!(matches!(told, KeyspaceCreated::Created(_)), "{told:?}");
+    assert_matches!(told, KeyspaceCreated::Created(_));
     let later = GroupId::new(2);
     world.until("the others have it", |world| leader_of(world, later));
     world.steps(50);
@@ -353,7 +354,7 @@ fn a_node_that_carried_out_another_history_creates_nothing() {
 #[test]
 fn many_stamps_go_in_several_frames() {
     let words = |count: usize| {
-        let word = StampWord {
+        let word = StampMessage {
             group: GROUP,
             stamp: Stamp::new(1),
             asks: false,
@@ -385,8 +386,8 @@ fn an_invitation_does_not_bring_a_deleted_group_back() {
     let overheard = world.overheard.take().unwrap();
     let invitation = overheard.into_iter().find(|(_, _, bytes)| {
         let mut splitter = Splitter::default();
-        let mut frames = splitter.split_any(bytes).map(Result::unwrap);
-        frames.any(|frame| frame.kind == AnyKind::PeerInvitation)
+        let mut frames = splitter.split(bytes).map(Result::unwrap);
+        frames.any(|frame| frame.kind == FrameKind::PeerInvitation)
     });
     let (from, _, invitation) = invitation.unwrap();
     delete(&mut world);

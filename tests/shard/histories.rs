@@ -3,11 +3,12 @@
 use crate::client::{Client, GROUP, Told, formed, formed_by, keyspace, leader_of};
 use crate::recovering::{applied, count, look};
 use crate::world::World;
+use core::assert_matches;
 use margay_types::{Ballot, ClusterId, GroupId, Rules};
 use margay_wire::admin::{
     GroupsCountOn, KeyspaceCreate, KeyspaceCreated, RecoverStep, RecoveryAction, RecoveryAnswer,
-    RecoveryPromise, RecoveryRestart, RecoveryStep, RemainsState, ReplicaRecover, ReplicaRecovered,
-    Request, Run, StatusRequest, Survivor,
+    RecoveryPromise, RecoveryRestart, RecoveryStep, ReplicaCondition, ReplicaRecover,
+    ReplicaRecovered, Request, Run, StatusRequest, Survivor,
 };
 use margay_wire::refusal::Refusal;
 
@@ -289,7 +290,7 @@ fn what_lost_nodes_wrote_meanwhile_is_set_aside_and_they_stop() {
         (1..3).for_each(|place| await_aside(&mut world, place));
         world.steps(200);
         let now = look(&mut world, old, GROUP);
-        assert!(now.state == RemainsState::Split && now.last.index >= written);
+        assert!(now.state == ReplicaCondition::Split && now.last.index >= written);
         world.crash(old);
         world.start(old);
     }
@@ -310,7 +311,7 @@ fn a_damaged_replica_with_a_longer_log_is_set_aside() {
     let session = client.open(&mut world);
     for sequence in 3..=5 {
         let request = client.count_large(&mut world, session, sequence, 1_000);
-        assert!(matches!(client.wait(&mut world, request), Told::Done(_)));
+        assert_matches!(client.wait(&mut world, request), Told::Done(_));
     }
     world.steps(20);
     world.crash(leader);
@@ -323,7 +324,7 @@ fn a_damaged_replica_with_a_longer_log_is_set_aside() {
     world.steps(200);
     assert_eq!(
         look(&mut world, damaged, GROUP).state,
-        RemainsState::Damaged
+        ReplicaCondition::Damaged
     );
     assert_eq!(drop_replica(&mut world, damaged, GROUP), DONE);
     await_same(&mut world, &[kept, damaged]);
@@ -460,6 +461,6 @@ fn a_node_whose_group_0_is_behind_does_not_call_a_lost_group_unknown() {
         let request = operator.send_admin(&mut world, &asked);
         operator.wait(&mut world, request)
     });
-    assert!(matches!(current, Told::Refused(Refusal::UnknownGroup)));
-    assert!(matches!(behind, Told::Refused(Refusal::NotReady { .. })));
+    assert_matches!(current, Told::Refused(Refusal::UnknownGroup));
+    assert_matches!(behind, Told::Refused(Refusal::NotReady { .. }));
 }

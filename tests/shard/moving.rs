@@ -8,6 +8,7 @@ use crate::nodes::known;
 use crate::recovering::look;
 use crate::replacing::{begin, finish};
 use crate::world::World;
+use core::assert_matches;
 use margay_engine::shard::ReplicaView;
 use margay_engine::storage::node_manifest::format_of;
 use margay_raft::Configuration;
@@ -22,9 +23,9 @@ use margay_wire::admin::{
 use margay_wire::client::QueryLevel;
 use margay_wire::frame::header;
 use margay_wire::peer::{
-    Hold, NodeWord, Report, Step, StepWord, Wishes, stamps, step_word, write_step_word,
+    Hold, NodeMessage, Report, Step, StepMessage, Wishes, stamps, step_message, write_step_message,
 };
-use margay_wire::{AnyKind, Refusal, Splitter};
+use margay_wire::{FrameKind, Refusal, Splitter};
 
 const NODES_COUNT: usize = 5;
 
@@ -51,11 +52,11 @@ fn holders(world: &World) -> Vec<usize> {
 }
 
 /// Takes the frames of a kind that were overheard: sender, receiver and body.
-pub(crate) fn overheard(world: &World, kind: AnyKind) -> Vec<(usize, usize, Vec<u8>)> {
+pub(crate) fn overheard(world: &World, kind: FrameKind) -> Vec<(usize, usize, Vec<u8>)> {
     let mut found = Vec::new();
     for (from, to, bytes) in world.overheard.iter().flatten() {
         let mut splitter = Splitter::default();
-        let frames = splitter.split_any(bytes).map(Result::unwrap);
+        let frames = splitter.split(bytes).map(Result::unwrap);
         let frames = frames.filter(|frame| frame.kind == kind);
         found.extend(frames.map(|frame| (*from, *to, frame.body.to_vec())));
     }
@@ -87,7 +88,7 @@ impl Scene {
         world.isolate(places[1]);
         world.cuts.clear();
         world.steps(20);
-        let told = overheard(&world, AnyKind::PeerStamps);
+        let told = overheard(&world, FrameKind::PeerStamps);
         let mut words = told.iter().flat_map(|it| stamps(&it.2).unwrap());
         let stamp = words.find(|it| it.group == GROUP).unwrap().stamp;
         drop(words);
@@ -126,22 +127,22 @@ impl Scene {
         let from = (0..NODES_COUNT).find(runs).unwrap();
         let mut frame = Vec::new();
         let step = Step::new(GROUP, self.stamp, Some(wishes));
-        write_step_word(&mut frame, &StepWord::Step(step)).unwrap();
+        write_step_message(&mut frame, &StepMessage::Step(step)).unwrap();
         self.world.tell_as_peer(to, from, frame);
     }
 
     /// The reports since the last call.
     fn take_reports(&mut self) -> Vec<Report> {
-        let words = overheard(&self.world, AnyKind::PeerSteps).into_iter();
+        let words = overheard(&self.world, FrameKind::PeerSteps).into_iter();
         self.world.overheard = Some(Vec::new());
-        let reports = words.filter_map(|(.., body)| match step_word(&body).unwrap() {
-            StepWord::Report(report) => Some(report),
-            StepWord::Step(_)
-            | StepWord::Hint(_)
-            | StepWord::Noted(..)
-            | StepWord::NoSlot(_)
-            | StepWord::RoomWanted
-            | StepWord::Room(_) => None,
+        let reports = words.filter_map(|(.., body)| match step_message(&body).unwrap() {
+            StepMessage::Report(report) => Some(report),
+            StepMessage::Step(_)
+            | StepMessage::Hint(_)
+            | StepMessage::Noted(..)
+            | StepMessage::NoSlot(_)
+            | StepMessage::RoomWanted
+            | StepMessage::Room(_) => None,
             _ => unreachable!(),
         });
         reports.filter(|it| it.group == GROUP).collect()
@@ -217,7 +218,7 @@ impl Scene {
         for sequence in 1..=count {
             let request = client.count_large(&mut self.world, session, sequence, bytes);
             let told = client.wait(&mut self.world, request);
-            assert!(matches!(told, Told::Done(_)), "{told:?}");
+            assert_matches!(told, Told::Done(_));
         }
     }
 
@@ -410,7 +411,7 @@ fn wishes_are_obeyed_only_from_the_own_history_of_group_0_or_a_descendant() {
     };
     let mut table = known(&mut scene.world, a).table;
     table.revision.history = history(&[7]);
-    let frame = NodeWord::Table(table).frame();
+    let frame = NodeMessage::Table(table).frame();
     scene.world.tell_as_peer(a, b, frame);
     scene.world.steps(5);
     let before = scene.configuration();
@@ -576,8 +577,8 @@ fn a_late_invitation_does_not_bring_a_removed_replica_back() {
     let wishes = scene.wishes(&[a, b, c, d], &[]);
     scene.send(&wishes);
     scene.world.steps(30);
-    let (from, _, body) = overheard(&scene.world, AnyKind::PeerInvitation).remove(0);
-    let invitation = [&header(AnyKind::PeerInvitation, 0, body.len())[..], &body].concat();
+    let (from, _, body) = overheard(&scene.world, FrameKind::PeerInvitation).remove(0);
+    let invitation = [&header(FrameKind::PeerInvitation, 0, body.len())[..], &body].concat();
     scene.drive(&wishes);
     scene.change(&[a, b, c], &[]);
     scene.world.overheard = None;
@@ -622,7 +623,7 @@ fn fill_log_of(world: &mut World, place: usize) {
         }
         let request = client.count_large(world, session, sequence, 200 << 10);
         let told = client.wait(world, request);
-        assert!(matches!(told, Told::Done(_)), "{told:?}");
+        assert_matches!(told, Told::Done(_));
     }
     world.steps(100);
     let segments = world.nodes[place].segments();

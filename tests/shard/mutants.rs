@@ -54,7 +54,7 @@ const BY_SCHEDULE: &[(Mutant, &str)] = &[
         "births::a_replica_acts_when_the_manifest_knows_of_it_wherever_the_power_went_off",
     ),
     (
-        Mutant::BornTwice,
+        Mutant::CreatedTwice,
         "replacing::an_invitation_is_carried_out_once",
     ),
     (
@@ -178,7 +178,7 @@ const BY_SCHEDULE: &[(Mutant, &str)] = &[
         "repacking::replicas_with_the_same_holes_repack_one_at_a_time_and_the_leader_last",
     ),
     (
-        Mutant::SameLifeTrusted,
+        Mutant::SameBootIdTrusted,
         "reverts::a_follower_that_goes_back_with_its_memory_is_fenced_and_catches_up",
     ),
     (

@@ -16,17 +16,17 @@ use margay_types::{Index, OperationId, Rules};
 use margay_wire::admin::{GroupTransfer, Intent};
 use margay_wire::client::Identity;
 use margay_wire::peer::{AppendHead, Envelope, MessagesWriter, messages};
-use margay_wire::{AnyKind, Refusal, Splitter};
+use margay_wire::{FrameKind, Refusal, Splitter};
 use std::time::Duration;
 
 const TELL: u16 = 3;
 
 /// The number of frames of a kind that a node has sent to clients.
-fn sent(world: &World, place: usize, kind: AnyKind) -> usize {
+fn sent(world: &World, place: usize, kind: FrameKind) -> usize {
     let count = |bytes: &Vec<u8>| {
         let mut splitter = Splitter::default();
         splitter
-            .split_any(bytes)
+            .split(bytes)
             .flatten()
             .filter(|it| it.kind == kind)
             .count()
@@ -39,8 +39,8 @@ fn overheard_heartbeat(world: &mut World, place: usize) -> Option<(Envelope, Hea
     let mut found = None;
     for (_, _, bytes) in world.overheard.take()?.iter().filter(|it| it.1 == place) {
         let mut splitter = Splitter::default();
-        let frames = splitter.split_any(bytes).flatten();
-        for frame in frames.filter(|it| it.kind == AnyKind::PeerMessages) {
+        let frames = splitter.split(bytes).flatten();
+        for frame in frames.filter(|it| it.kind == FrameKind::PeerMessages) {
             for (envelope, message) in messages(frame.body).flatten() {
                 if let (GROUP, Message::Heartbeat(heartbeat)) = (envelope.group, message) {
                     found = Some((envelope, heartbeat));
@@ -77,17 +77,17 @@ fn a_follower_answers_and_sends_events_without_waiting_for_a_heartbeat() {
     for round in 1..=7 {
         caller.count(&mut world);
         let (answers, query) = (
-            sent(&world, place, AnyKind::Response),
+            sent(&world, place, FrameKind::Response),
             caller.ask(Sequential),
         );
         assert!(caller.until(&mut world, |it| it.has_answer(query)) <= 1);
         assert_eq!(caller.counted(&mut world, query), round);
-        assert!(sent(&world, place, AnyKind::Response) > answers);
+        assert!(sent(&world, place, FrameKind::Response) > answers);
         caller.call(&mut world, TELL, &Tell(1, None));
         assert!(caller.until(&mut world, |it| it.events.last() == Some(&round)) <= 1);
     }
-    assert_eq!(sent(&world, place, AnyKind::Event), 7);
-    assert_eq!(sent(&world, leader, AnyKind::Event), 0);
+    assert_eq!(sent(&world, place, FrameKind::Event), 7);
+    assert_eq!(sent(&world, leader, FrameKind::Event), 0);
 }
 
 #[test]
@@ -189,10 +189,10 @@ fn a_session_leaves_a_follower_that_is_paused() {
     // It would send them all a second time, if it had not been told.
     world.node(follower).is_paused = false;
     caller.steps(&mut world, 5);
-    let before = sent(&world, follower, AnyKind::Event);
+    let before = sent(&world, follower, FrameKind::Event);
     caller.call(&mut world, TELL, &Tell(1, None));
     caller.steps(&mut world, 10);
-    assert_eq!(sent(&world, follower, AnyKind::Event), before);
+    assert_eq!(sent(&world, follower, FrameKind::Event), before);
     assert_eq!(caller.events, [1, 2, 3, 4]);
 }
 
@@ -289,7 +289,7 @@ fn a_leader_that_hands_over_sends_its_listeners_along() {
     assert!(listener.until(&mut world, |it| it.events == [1]) <= 2);
     reader.until(&mut world, |it| it.events == [1]);
     assert_eq!(reader.reads_at(), None, "its node leads now");
-    let events = [leader, next, other].map(|place| sent(&world, place, AnyKind::Event));
+    let events = [leader, next, other].map(|place| sent(&world, place, FrameKind::Event));
     assert_eq!(events, [0, 2, 0]);
 }
 

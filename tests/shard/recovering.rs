@@ -3,10 +3,13 @@
 use crate::client::{Client, GROUP, Session, Told, formed, leader_of};
 use crate::histories::{await_aside, drop_replica};
 use crate::world::World;
+use core::assert_matches;
 use margay_raft::Standing;
 use margay_simulation::disk_fault::{CrashLoss, CrashOutcome};
 use margay_types::{GroupId, Index};
-use margay_wire::admin::{RecoverStep, Remains, RemainsState, ReplicaRecover, ReplicaRecovered};
+use margay_wire::admin::{
+    RecoverStep, ReplicaCondition, ReplicaRecover, ReplicaRecovered, ReplicaState,
+};
 use margay_wire::refusal::Refusal;
 
 pub(crate) fn tell(
@@ -19,7 +22,7 @@ pub(crate) fn tell(
     operator.insist(world, &ReplicaRecover { group, step })
 }
 
-pub(crate) fn look(world: &mut World, place: usize, group: GroupId) -> Remains {
+pub(crate) fn look(world: &mut World, place: usize, group: GroupId) -> ReplicaState {
     let told = tell(world, place, group, RecoverStep::Look);
     let ReplicaRecovered::Found(remains) = told else {
         panic!("nothing was found: {told:?}")
@@ -56,7 +59,7 @@ pub(crate) fn count(
     for sequence in sequences {
         let request = client.count(world, session, (sequence, 1), 0);
         let answer = client.wait(world, request);
-        assert!(matches!(answer, Told::Done(_)), "{answer:?}");
+        assert_matches!(answer, Told::Done(_));
     }
 }
 
@@ -159,7 +162,7 @@ fn a_split_group_continues_with_the_history_that_the_operator_keeps() {
     world.steps(200);
     world.start(first);
     world.until("the group stops", |world| {
-        (look(world, first, GROUP).state == RemainsState::Split
+        (look(world, first, GROUP).state == ReplicaCondition::Split
             && leader_of(world, GROUP).is_none())
         .then_some(())
     });
@@ -214,7 +217,7 @@ fn a_damaged_replica_can_be_kept() {
     let session = client.open(&mut world);
     for sequence in 1..=9 {
         let request = client.count_large(&mut world, session, sequence, 1_000);
-        assert!(matches!(client.wait(&mut world, request), Told::Done(_)));
+        assert_matches!(client.wait(&mut world, request), Told::Done(_));
     }
     world.steps(50);
     let before = applied(&mut world, leader).unwrap();
@@ -226,7 +229,7 @@ fn a_damaged_replica_can_be_kept() {
     assert_eq!(applied(&mut world, leader), None, "it takes no part");
     world.steps(400);
     let remains = look(&mut world, leader, GROUP);
-    assert_eq!(remains.state, RemainsState::Damaged);
+    assert_eq!(remains.state, ReplicaCondition::Damaged);
     let (last, greatest) = (remains.last, remains.greatest);
     let told = tell(
         &mut world,
@@ -266,7 +269,7 @@ fn a_damaged_replica_that_stood_aside_does_not_vote_when_it_is_repaired() {
     let session = client.open(&mut world);
     for sequence in 1..=6 {
         let request = client.count_large(&mut world, session, sequence, 1_000);
-        assert!(matches!(client.wait(&mut world, request), Told::Done(_)));
+        assert_matches!(client.wait(&mut world, request), Told::Done(_));
     }
     world.steps(50);
     (0..3).for_each(|place| world.crash(place));
@@ -285,7 +288,10 @@ fn a_damaged_replica_that_stood_aside_does_not_vote_when_it_is_repaired() {
     world.node(damaged).is_mended();
     world.start(away);
     world.steps(600);
-    assert_eq!(look(&mut world, damaged, GROUP).state, RemainsState::Split);
+    assert_eq!(
+        look(&mut world, damaged, GROUP).state,
+        ReplicaCondition::Split
+    );
     assert_eq!(leader_of(&mut world, GROUP), None);
 }
 
@@ -304,10 +310,7 @@ fn a_replica_says_that_it_stands_aside_only_when_that_is_durable() {
     let mut operator = Client::operate(&mut world, 0, 1);
     let request = operator.send_admin(&mut world, &ReplicaRecover { group: GROUP, step });
     let told = operator.wait(&mut world, request);
-    assert!(
-        matches!(told, Told::Refused(Refusal::NotReady { .. })),
-        "{told:?}"
-    );
+    assert_matches!(told, Told::Refused(Refusal::NotReady { .. }));
     world.node(0).holds_writes = false;
     assert_eq!(tell(&mut world, 0, GROUP, step), ReplicaRecovered::Done);
 }

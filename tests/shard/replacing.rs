@@ -3,6 +3,7 @@
 use crate::client::{Client, GROUP, Told, formed, formed_by, group, keyspace, leader_of};
 use crate::recovering::look;
 use crate::world::World;
+use core::assert_matches;
 use margay_engine::storage::record::{RecordKind, RecordView};
 use margay_types::{GroupId, Incarnation, Index, NodeId, ReplicaNumber, Rules};
 use margay_wire::Splitter;
@@ -10,7 +11,7 @@ use margay_wire::admin::{
     Intent, KeyspaceCreate, MapNode, MemberType, NodeReplace, NodeReplaced, ReplaceRefusal,
     Replacement, ReplicaReplace, read_answer,
 };
-use margay_wire::frame::{AnyKind, header};
+use margay_wire::frame::{FrameKind, header};
 
 const NEW: ReplicaNumber = ReplicaNumber::new(4);
 
@@ -96,7 +97,7 @@ fn count(world: &mut World, clients: u64) {
     let session = client.open(world);
     for sequence in 1..=5 {
         let request = client.count(world, session, (sequence, 1), 0);
-        assert!(matches!(client.wait(world, request), Told::Done(_)));
+        assert_matches!(client.wait(world, request), Told::Done(_));
     }
 }
 
@@ -311,14 +312,11 @@ fn only_a_lost_node_is_replaced_and_a_node_has_one_place() {
     world.crash(place);
     let taken = world.nodes[other].incarnation;
     let told = change_place(&mut world, place, (lost, taken));
-    assert!(
-        matches!(told, NodeReplaced::OtherCluster { .. }),
-        "{told:?}"
-    );
+    assert_matches!(told, NodeReplaced::OtherCluster { .. });
     let told = change_place(&mut world, place, (taken, blank));
     assert_eq!(told, NodeReplaced::NoSuchNode);
     let told = change_place(&mut world, place, (lost, blank));
-    assert!(matches!(told, NodeReplaced::InForce(_)), "{told:?}");
+    assert_matches!(told, NodeReplaced::InForce(_));
 }
 
 /// The first two of three nodes have new data directories.
@@ -480,8 +478,8 @@ fn an_invitation_is_carried_out_once() {
     let overheard = world.overheard.take().unwrap();
     let invitation = overheard.iter().find_map(|(from, _, bytes)| {
         let mut splitter = Splitter::default();
-        let mut frames = splitter.split_any(bytes).map(Result::unwrap);
-        let found = frames.find(|frame| frame.kind == AnyKind::PeerInvitation)?;
+        let mut frames = splitter.split(bytes).map(Result::unwrap);
+        let found = frames.find(|frame| frame.kind == FrameKind::PeerInvitation)?;
         let head = header(found.kind, found.request, found.body.len());
         Some((*from, [&head[..], found.body].concat()))
     });
@@ -535,7 +533,7 @@ fn a_new_replica_that_is_damaged_before_it_votes_is_replaced_too() {
         for sequence in sequences.by_ref().take(count) {
             let request = client.count_large(world, session, sequence, 200 << 10);
             let told = client.wait(world, request);
-            assert!(matches!(told, Told::Done(_)), "{told:?}");
+            assert_matches!(told, Told::Done(_));
         }
     };
     write(&mut world, 8);
@@ -583,10 +581,7 @@ fn a_slow_write_delays_a_replacement_and_does_not_refuse_it() {
     let mut operator = Client::operate(&mut world, leader, 3_001);
     let request = operator.send_admin(&mut world, &asked);
     let told = operator.wait(&mut world, request);
-    assert!(
-        matches!(told, Told::Refused(margay_wire::Refusal::NotReady { .. })),
-        "{told:?}"
-    );
+    assert_matches!(told, Told::Refused(margay_wire::Refusal::NotReady { .. }));
     world.node(slow).holds_writes = false;
     let old = begin(&mut world, GROUP, place);
     assert_eq!(finish(&mut world, GROUP, place, old), NEW);

@@ -22,7 +22,7 @@ use margay_wire::admin::{
 };
 use margay_wire::client::QueryLevel;
 use margay_wire::refusal::Refusal;
-use margay_wire::{AnyKind, peer};
+use margay_wire::{FrameKind, peer};
 
 /// A counter at 3.
 pub(crate) fn saved_counter() -> Saved {
@@ -69,7 +69,7 @@ fn what_was_read_of_a_dropped_stream_is_not_taken_for_the_next_one() {
     world.cuts.clear();
     world.overheard = Some(Vec::new());
     let asked_at = world.until("it asks the leader for chunks", |world| {
-        let mut words = overheard(world, AnyKind::PeerStream).into_iter();
+        let mut words = overheard(world, FrameKind::PeerStream).into_iter();
         let (_, _, body) = words.find(|(from, ..)| *from == 1)?;
         Some(peer::stream(&body).unwrap().at.index)
     });
@@ -150,7 +150,7 @@ fn create(world: &mut World, request: &KeyspaceRestore) -> Keyspace {
 #[test]
 fn a_repeat_goes_on_only_if_it_gets_what_it_asks_for() {
     let mut first = saved_counter().request(STATE);
-    (first.asked.groups, first.asked.replicas, first.states) = (2, 2, vec![Some(STATE); 2]);
+    (first.request.groups, first.request.replicas, first.states) = (2, 2, vec![Some(STATE); 2]);
     let mut world = formed(3, 0);
     let existed = KeyspaceRestored::Answered(KeyspaceCreated::Existed(create(&mut world, &first)));
     for intent in [Intent::Plan, Intent::Begin] {
@@ -162,7 +162,7 @@ fn a_repeat_goes_on_only_if_it_gets_what_it_asks_for() {
         };
         assert_eq!(repeat(|_| ()), existed);
         assert_eq!(
-            repeat(|it| (it.era, it.asked.replicas) = (ERA - 1, 0)),
+            repeat(|it| (it.era, it.request.replicas) = (ERA - 1, 0)),
             existed
         );
         assert_eq!(repeat(|it| it.era += 1), KeyspaceRestored::EarlierEra);
@@ -171,7 +171,7 @@ fn a_repeat_goes_on_only_if_it_gets_what_it_asks_for() {
             KeyspaceRestored::OtherKeys
         );
         assert_eq!(
-            repeat(|it| it.asked.replicas = 3),
+            repeat(|it| it.request.replicas = 3),
             KeyspaceRestored::OtherReplicas(2)
         );
     }
@@ -185,7 +185,7 @@ fn restore_as(
     beside: Option<&str>,
 ) -> (Keyspace, u32) {
     let mut request = saved.request(STATE);
-    (request.asked.name, request.beside) = (name.to_owned(), beside.map(str::to_owned));
+    (request.request.name, request.beside) = (name.to_owned(), beside.map(str::to_owned));
     let keyspace = create(world, &request);
     let group = keyspace.groups[0];
     world.steps(20);

@@ -11,7 +11,7 @@ use crate::world::World;
 use margay_types::{GroupId, History, Index, Random, ReplicaNumber, Term};
 use margay_wire::admin::{
     KeyspaceCreate, RecoverStep, RecoveryAction, RecoveryAnswer, RecoveryPromise, RecoveryStep,
-    RemainsState, ReplicaRecovered, Request, Survivor, read_answer,
+    ReplicaCondition, ReplicaRecovered, Request, Survivor, read_answer,
 };
 use std::collections::BTreeSet;
 
@@ -233,7 +233,7 @@ fn settle(world: &mut World) {
         }
         world.steps(20);
         let is_well = |it: &Survivor| {
-            it.history.number() == chosen && it.remains.state == RemainsState::Whole
+            it.history.number() == chosen && it.remains.state == ReplicaCondition::Whole
         };
         if all(world).iter().filter(|it| is_well(it)).count() == NODES {
             await_same(world, &[0, 1, 2, 3, 4]);

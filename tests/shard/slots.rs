@@ -2,6 +2,7 @@
 
 use crate::client::{Client, formed_by, keyspace, leader_of};
 use crate::world::World;
+use core::assert_matches;
 use margay_types::{GroupId, Rules};
 use margay_wire::admin::{
     KeyspaceCreate, KeyspaceCreateSpread, KeyspaceCreated, KeyspaceDetailsRequest, KeyspaceRefusal,
@@ -20,7 +21,7 @@ fn operator(world: &mut World, place: usize) -> Client {
 
 fn create_spread(world: &mut World, groups: u32) -> SpreadCreated {
     let asked = KeyspaceCreateSpread {
-        asked: keyspace(groups),
+        request: keyspace(groups),
         spread: Spread::Even,
     };
     let leader = world.until("group 0 is led", |world| leader_of(world, GroupId::SYSTEM));
@@ -78,22 +79,16 @@ fn what_no_keyspace_may_be_is_refused_for_a_spread_one_too() {
     let mut world = formed_by(Rules::NEWEST, 1, 0);
     let told = create_spread(&mut world, 0);
     let refused = |refusal| SpreadCreated::Answered(KeyspaceCreated::Refused(refusal));
-    assert!(
-        matches!(
-            told,
-            SpreadCreated::Answered(KeyspaceCreated::Refused(
-                KeyspaceRefusal::BadGroupCount { .. }
-            ))
-        ),
-        "{told:?}"
+    assert_matches!(
+        told,
+        SpreadCreated::Answered(KeyspaceCreated::Refused(
+            KeyspaceRefusal::BadGroupCount { .. }
+        ))
     );
     let created = create_spread(&mut world, 2);
-    assert!(
-        matches!(
-            created,
-            SpreadCreated::Answered(KeyspaceCreated::Created(_))
-        ),
-        "{created:?}"
+    assert_matches!(
+        created,
+        SpreadCreated::Answered(KeyspaceCreated::Created(_))
     );
     let again = create_spread(&mut world, 3);
     assert_eq!(again, refused(KeyspaceRefusal::Exists));

@@ -7,6 +7,7 @@ use crate::growing::join;
 use crate::nodes::{change, known};
 use crate::replacing::{begin, finish};
 use crate::world::World;
+use core::assert_matches;
 use margay_engine::codes::Code;
 use margay_engine::shard::ShardError;
 use margay_raft::Standing;
@@ -270,7 +271,7 @@ fn a_copy_of_a_founder_that_has_left_ends_as_gone() {
         let founder = world.nodes[0].incarnation;
         change(&mut world, NodeChange::Leave(founder)).unwrap();
         let ended = world.until("it leaves", |world| world.node(0).ended.take());
-        assert!(matches!(ended, ShardError::Left), "{ended}");
+        assert_matches!(ended, ShardError::Left);
         world.steps(SECOND);
         let (table, introduction) = (known(&mut world, 1).table, world.shard(1).introduction());
         put_back(&mut world, &copy);
@@ -278,10 +279,10 @@ fn a_copy_of_a_founder_that_has_left_ends_as_gone() {
             (1..=3).for_each(|place| world.crash(place));
             overtake(&mut world, &table);
         }
-        for frame in margay_wire::Splitter::default().split_any(&introduction) {
+        for frame in margay_wire::Splitter::default().split(&introduction) {
             world.shard(0).on_introduction_of_caller(&frame.unwrap());
         }
         let ended = world.until("it ends", |world| world.node(0).ended.take());
-        assert!(matches!(ended, ShardError::Gone(NodeEnd::Left)), "{ended}");
+        assert_matches!(ended, ShardError::Gone(NodeEnd::Left));
     }
 }

@@ -5,20 +5,19 @@ use crate::forgetting::{SECOND, health};
 use crate::world::World;
 use margay_engine::codes::Code;
 use margay_engine::shard::PeerId;
-use margay_types::{Ballot, Index, NodeId, ProcessLife, Rules, ShardId};
-use margay_wire::AnyCode;
+use margay_types::{Ballot, BootId, Index, NodeId, Rules, ShardId};
 use margay_wire::Splitter;
 use margay_wire::admin::{
     ConfirmedMove, KnownNodesRequest, MovesConfirm, NodeEnd, NodeInfoRequest,
 };
 use margay_wire::hello::Counts;
-use margay_wire::peer::NodeWord;
+use margay_wire::peer::NodeMessage;
 
 const SECOND_NODE: PeerId = PeerId {
     node: NodeId::new(2),
     shard: ShardId::FIRST,
 };
-const COPY: ProcessLife = ProcessLife::new(0xc0b1);
+const COPY: BootId = BootId::new(0xc0b1);
 
 fn after_moves(count: u32) -> Counts {
     Counts::new(count, 0)
@@ -27,11 +26,13 @@ fn after_moves(count: u32) -> Counts {
 /// Three nodes, of which the first has judged the hello of the second.
 fn linked() -> World {
     let mut world = formed(3, 1);
-    let life = Client::operate(&mut world, 1, 69)
+    let boot_id = Client::operate(&mut world, 1, 69)
         .insist(&mut world, &NodeInfoRequest)
-        .life;
+        .boot_id;
     assert_eq!(
-        world.shard(0).admit_peer(SECOND_NODE, life, after_moves(0)),
+        world
+            .shard(0)
+            .admit_peer(SECOND_NODE, boot_id, after_moves(0)),
         Ok(())
     );
     world
@@ -50,7 +51,7 @@ fn a_twin_is_refused_while_the_original_answers() {
         world.steps(SECOND);
         assert_eq!(
             world.shard(0).admit_peer(SECOND_NODE, COPY, after_moves(0)),
-            Err(AnyCode::TwinConnected)
+            Err(margay_wire::Code::TwinConnected)
         );
         // One hello may be that of the node itself, after a restart.
         assert_eq!(is_named(&mut world), must_be_named);
@@ -80,12 +81,12 @@ fn a_node_whose_earlier_life_left_its_link_open_is_let_in_after_an_election_time
 fn a_directory_that_lacks_a_confirmed_move_is_refused_for_good() {
     let mut world = linked();
     let moved = Client::operate(&mut world, 1, 70).insist(&mut world, &NodeInfoRequest);
-    let confirm = |life| MovesConfirm(vec![ConfirmedMove::new(moved.incarnation, life, 1)]);
-    for (life, count) in [(COPY, 0), (moved.life, 1)] {
-        Client::operate(&mut world, 1, 71 + u64::from(count)).insist(&mut world, &confirm(life));
+    let confirm = |boot_id| MovesConfirm(vec![ConfirmedMove::new(moved.incarnation, boot_id, 1)]);
+    for (boot_id, count) in [(COPY, 0), (moved.boot_id, 1)] {
+        Client::operate(&mut world, 1, 71 + u64::from(count)).insist(&mut world, &confirm(boot_id));
         assert_eq!(world.shard(1).node_locations().counts.moves, count);
     }
-    Client::operate(&mut world, 0, 73).insist(&mut world, &confirm(moved.life));
+    Client::operate(&mut world, 0, 73).insist(&mut world, &confirm(moved.boot_id));
     assert_eq!(world.shard(0).node_locations().moved_away, [SECOND_NODE]);
     for place in [0, 1] {
         world.crash(place);
@@ -93,7 +94,7 @@ fn a_directory_that_lacks_a_confirmed_move_is_refused_for_good() {
     world.start(0);
     assert_eq!(
         world.shard(0).admit_peer(SECOND_NODE, COPY, after_moves(0)),
-        Err(AnyCode::MovedAway)
+        Err(margay_wire::Code::MovedAway)
     );
     assert_eq!(
         world.shard(0).admit_peer(SECOND_NODE, COPY, after_moves(1)),
@@ -124,14 +125,14 @@ fn table_of_recovered(world: &mut World, copied: NodeId, kept: NodeId) -> Vec<u8
     for row in table.rows.iter_mut().filter(|it| it.node != kept) {
         row.end_as(NodeEnd::GivenUp);
     }
-    NodeWord::Table(table).frame()
+    NodeMessage::Table(table).frame()
 }
 
 /// Does the first node believe a caller with this table, and give up itself or its peers?
 fn is_believed(world: &mut World, table: &[u8]) -> bool {
     let frames = &mut Splitter::default();
     let shard = world.shard(0);
-    shard.on_introduction_of_caller(&frames.split_any(table).next().unwrap().unwrap());
+    shard.on_introduction_of_caller(&frames.split(table).next().unwrap().unwrap());
     shard.known_address().is_none() || shard.introduction() == table
 }
 
@@ -176,8 +177,8 @@ fn a_recovery_after_a_move_that_the_given_up_node_missed_is_not_believed() {
     let kept = SECOND_NODE.node;
     let frame = table_of_recovered(&mut world, kept, kept);
     let frames = &mut Splitter::default();
-    let Ok(NodeWord::Table(mut table)) =
-        NodeWord::decode(frames.split_any(&frame).next().unwrap().unwrap().body)
+    let Ok(NodeMessage::Table(mut table)) =
+        NodeMessage::decode(frames.split(&frame).next().unwrap().unwrap().body)
     else {
         panic!("no table")
     };
@@ -185,12 +186,12 @@ fn a_recovery_after_a_move_that_the_given_up_node_missed_is_not_believed() {
     (0..3).for_each(|place| world.crash(place));
     world.start(0);
     world.steps(3 * SECOND);
-    assert!(!is_believed(&mut world, &NodeWord::Table(table).frame()) && is_named(&mut world));
+    assert!(!is_believed(&mut world, &NodeMessage::Table(table).frame()) && is_named(&mut world));
     assert!(is_believed(&mut world, &frame));
 }
 
 /// A process dials once as the second node. The first one probes its address, where `answering` answers.
-fn contest(world: &mut World, dialing: ProcessLife, answering: ProcessLife) {
+fn contest(world: &mut World, dialing: BootId, answering: BootId) {
     assert!(
         world
             .shard(0)
@@ -209,19 +210,19 @@ fn a_known_copy_does_not_take_the_place_of_a_node_that_restarts() {
     let mut world = linked();
     let original = Client::operate(&mut world, 1, 70)
         .insist(&mut world, &NodeInfoRequest)
-        .life;
+        .boot_id;
     contest(&mut world, COPY, original);
     assert_eq!(world.shard(0).node_locations().moved_away, []);
     world.crash(1);
     world.steps(SECOND);
     assert_eq!(
         world.shard(0).admit_peer(SECOND_NODE, COPY, after_moves(0)),
-        Err(AnyCode::TwinConnected)
+        Err(margay_wire::Code::TwinConnected)
     );
     assert_eq!(
         world
             .shard(0)
-            .admit_peer(SECOND_NODE, ProcessLife::new(7), after_moves(0)),
+            .admit_peer(SECOND_NODE, BootId::new(7), after_moves(0)),
         Ok(())
     );
     // The copy is moved to the address of the node.
@@ -236,7 +237,7 @@ fn a_known_copy_does_not_take_the_place_of_a_node_that_restarts() {
 #[test]
 fn a_process_that_came_first_loses_its_link_to_the_one_at_the_address() {
     let mut world = linked();
-    let later = ProcessLife::new(7);
+    let later = BootId::new(7);
     contest(&mut world, later, later);
     assert_eq!(world.shard(0).node_locations().moved_away, [SECOND_NODE]);
     world.isolate(1);
@@ -257,7 +258,7 @@ fn a_caller_with_an_unknown_move_or_recovery_must_answer_at_the_address_of_its_n
         world.steps(2 * SECOND);
         assert_eq!(
             world.shard(0).admit_peer(SECOND_NODE, COPY, counts),
-            Err(AnyCode::TwinConnected)
+            Err(margay_wire::Code::TwinConnected)
         );
         let incarnation = world.shard(0).node_locations().contested[0].incarnation;
         world.shard(0).on_probed(incarnation, COPY);
@@ -273,7 +274,7 @@ fn a_given_up_node_that_goes_on_answering_is_named() {
     let frames = &mut Splitter::default();
     world
         .shard(0)
-        .on_introduction(&frames.split_any(&table).next().unwrap().unwrap());
+        .on_introduction(&frames.split(&table).next().unwrap().unwrap());
     let incarnation = world.nodes[1].incarnation;
     let mut named = Vec::new();
     for answers in [true, true, false] {

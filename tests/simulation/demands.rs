@@ -9,7 +9,7 @@ use margay_simulation::trace::{Trace, Verbosity};
 use margay_simulation::world::world::World;
 use margay_wire::admin::{KeyspaceCreate, NodeState};
 use margay_wire::frame::HEADER_BYTES;
-use margay_wire::peer::NodeWord;
+use margay_wire::peer::NodeMessage;
 
 const SECOND_NS: u64 = 1_000_000_000;
 
@@ -45,8 +45,8 @@ fn has_grown(world: &World) -> bool {
         let word = shard
             .introduction()
             .get(HEADER_BYTES..)
-            .map(NodeWord::decode);
-        matches!(word, Some(Ok(NodeWord::Table(table)))
+            .map(NodeMessage::decode);
+        matches!(word, Some(Ok(NodeMessage::Table(table)))
             if table.rows.iter().skip(1).any(|row| row.state == NodeState::Active))
     })
 }

@@ -12,7 +12,7 @@ use margay_raft::{EntryKind, Position, WriteId};
 use margay_simulation::booting::format_data_directory;
 use margay_simulation::disk::{DiskOptions, VirtualDisk};
 use margay_simulation::disk_fault::{CrashLoss, CrashOutcome};
-use margay_types::{GroupId, Incarnation, Index, LogTime, ProcessLife, ReplicaNumber, Term};
+use margay_types::{BootId, GroupId, Incarnation, Index, LogTime, ReplicaNumber, Term};
 use std::path::Path;
 
 const GROUP: GroupId = GroupId::new(3);
@@ -34,7 +34,7 @@ fn interrupted(payload: &[u8], loss: &CrashLoss) -> (VirtualDisk, RecoveredLog<V
     ))
     .unwrap();
     let process = Process {
-        boot_id: ProcessLife::new(5),
+        boot_id: BootId::new(5),
         shard_count: 1,
         secret: 0x5EC2_E700_0000_0001,
     };

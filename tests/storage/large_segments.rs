@@ -1,6 +1,7 @@
 //! Damage in segments that take several reads to scan, and faults in the reads that groups share.
 
 use crate::world::{created, directory};
+use core::assert_matches;
 use margay_engine::limits::{SCAN_READ_BYTES, SCAN_READS_MAX, WRITE_UNIT_BYTES};
 use margay_engine::storage::batch::BatchHeader;
 use margay_engine::storage::log_manifest::LogManifest;
@@ -17,7 +18,7 @@ use margay_engine::storage::{Disk, Log, LogOptions, NewEntry, StorageError, form
 use margay_raft::{EntryKind, Position, WriteId};
 use margay_simulation::disk::{DiskOptions, VirtualDisk};
 use margay_simulation::disk_fault::{CrashLoss, CrashOutcome};
-use margay_types::{GroupId, Index, LogTime, ProcessLife, ReplicaNumber, Term};
+use margay_types::{BootId, GroupId, Index, LogTime, ReplicaNumber, Term};
 use std::path::{Path, PathBuf};
 use std::pin::{Pin, pin};
 use std::task::{Context, Waker};
@@ -40,7 +41,7 @@ fn options() -> LogOptions {
 fn start(disk: &VirtualDisk) -> RecoveredLog<VirtualDisk> {
     let options = RecoveryOptions {
         log: options(),
-        boot_id: ProcessLife::new(1),
+        boot_id: BootId::new(1),
         peers: Peers::Some,
     };
     disk.run(recover(disk.clone(), &directory(), &options))
@@ -311,10 +312,7 @@ fn a_shared_read_that_fails_stops_only_the_group_whose_entry_is_unreadable() {
     let mut first = pin!(load_all(&log, GROUPS[0]));
     let mut second = pin!(load_all(&log, GROUPS[1]));
     assert!(is_pending(first.as_mut()) && is_pending(second.as_mut()));
-    assert!(matches!(
-        disk.run(first),
-        Err(StorageError::Unreadable { .. })
-    ));
+    assert_matches!(disk.run(first), Err(StorageError::Unreadable { .. }));
     assert_eq!(disk.run(second).unwrap(), Index::new(4));
 }
 
@@ -323,10 +321,10 @@ fn a_bad_record_is_read_from_the_disk_again() {
     let (disk, log) = interleaved();
     let (path, offset) = first_entry(&disk);
     disk.flip_bit(&path, offset, 1).unwrap();
-    assert!(matches!(
+    assert_matches!(
         disk.run(load_all(&log, GROUPS[0])),
         Err(StorageError::Record { .. })
-    ));
+    );
     disk.flip_bit(&path, offset, 1).unwrap();
     assert_eq!(disk.run(load_all(&log, GROUPS[0])).unwrap(), Index::new(4));
 }

@@ -13,7 +13,7 @@ use margay_engine::storage::recovery::{
 };
 use margay_engine::storage::{Disk, StorageError, format_log};
 use margay_simulation::disk::{DiskOptions, VirtualDisk};
-use margay_types::{GroupId, Incarnation, Index, ProcessLife, ReplicaNumber, Term};
+use margay_types::{BootId, GroupId, Incarnation, Index, ReplicaNumber, Term};
 use std::collections::{BTreeMap, VecDeque};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -45,7 +45,7 @@ pub(crate) fn recovery_options(life: u64) -> RecoveryOptions {
             writes_in_flight: 1 + usize::try_from(life).unwrap() % flights,
             ..options()
         },
-        boot_id: ProcessLife::new(life),
+        boot_id: BootId::new(life),
         peers: Peers::Some,
     }
 }

@@ -191,7 +191,7 @@ fn a_loose_field_of_a_holder_is_found() {
         let text = format!("pub struct Shard<S> {{\n    pub(crate) {field},\n}}");
         open_state(&Source::new("src/engine/shard/turn/shard.rs", &text)).len()
     };
-    assert_eq!(found("places: Vec<Placed>"), 1);
+    assert_eq!(found("places: Vec<NodeReplacement>"), 1);
     assert_eq!(found("is_draining: bool"), 1);
     assert_eq!(found("repairs: Repairs"), 0);
 }

@@ -13,7 +13,7 @@ use crate::calls::answer::{AnswerSender, Ticket};
 use crate::calls::event_subscribers::EventSubscribers;
 use crate::calls::fate::Fate;
 use crate::calls::mailbox::EventReader;
-use crate::error::{ClientError, SubmitError, no_replica_error};
+use crate::error::{ClientError, SubmitError};
 use crate::protocol::QueryKey;
 use crate::protocol::SessionKey;
 use crate::protocol::{Completion, Protocol, Question};
@@ -501,5 +501,5 @@ fn missing_replica_error(
     }
     // The map may be out of date. Refresh it, so that a later call succeeds if the node has gained a replica.
     protocol.refresh_map();
-    Some(no_replica_error(node, group))
+    Some(ClientError::NoReplica { node, group })
 }

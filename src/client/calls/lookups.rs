@@ -15,7 +15,7 @@ use crate::calls::answer::{AnswerReceiver, AnswerSender, answer_channel};
 use crate::calls::fate::{Fate, Reply};
 use crate::calls::request::{Request, Result};
 use crate::encoded::MachineNames;
-use crate::error::{ClientError, TokenError, other_machine_error};
+use crate::error::{ClientError, TokenError};
 use crate::protocol::is_count;
 use crate::strategy::ReadAt;
 use margay_machine::Machine;
@@ -168,7 +168,10 @@ pub(crate) async fn fetch_slots<M: Machine>(
         reply => identity_of(&reply?)?.machine != M::NAME,
     };
     match is_other_machine {
-        true => Err(other_machine_error(name, &keyspace.machine)),
+        true => Err(ClientError::OtherMachine {
+            keyspace: name.to_owned(),
+            machine: keyspace.machine.clone(),
+        }),
         false => Ok(slots),
     }
 }

@@ -149,10 +149,10 @@ fn publish_result(
     }
 }
 
-/// Picks one of a name's addresses, round-robin. `connection.life` counts the attempts to connect, so each attempt
-/// tries the next address.
+/// Picks one of a name's addresses, round-robin. `connection.generation` counts the attempts to connect, so each
+/// attempt tries the next address.
 fn pick_address(connection: ConnectionId, addresses: &[SocketAddr]) -> Result<SocketAddr, String> {
-    let attempt = usize::try_from(connection.life).unwrap_or_default();
+    let attempt = usize::try_from(connection.generation).unwrap_or_default();
     let position = attempt.checked_rem(addresses.len());
     let address = position
         .and_then(|position| addresses.get(position))
@@ -165,8 +165,11 @@ mod tests {
     use super::*;
     use std::sync::atomic::{AtomicU32, Ordering};
 
-    fn dial(life: u32, address: &str) -> Dial {
-        let connection = ConnectionId { link: 0, life };
+    fn dial(generation: u32, address: &str) -> Dial {
+        let connection = ConnectionId {
+            link: 0,
+            generation,
+        };
         let address = address.to_owned();
         Dial {
             connection,
@@ -204,9 +207,9 @@ mod tests {
         let mut dialer = Dialer::new(resolve_once_then_hang);
         dialer.dial(dial(0, "n1:7400"));
         assert_eq!(wait(&mut dialer).1, Ok(address("127.0.0.1:1")));
-        for life in 1..4 {
-            dialer.dial(dial(life, "n1:7400"));
-            let port = 1 + life % 2;
+        for generation in 1..4 {
+            dialer.dial(dial(generation, "n1:7400"));
+            let port = 1 + generation % 2;
             let expected = address(&format!("127.0.0.1:{port}"));
             assert_eq!(
                 dialer.next(Waker::noop()).map(|it| it.1),
@@ -232,7 +235,10 @@ mod tests {
     fn a_forgotten_dial_is_not_returned() {
         let mut dialer = Dialer::new(|_| Ok(vec![address("127.0.0.1:1")]));
         dialer.dial(dial(0, "n1:7400"));
-        dialer.forget(ConnectionId { link: 0, life: 0 });
+        dialer.forget(ConnectionId {
+            link: 0,
+            generation: 0,
+        });
         while !dialer.resolving.is_empty() {
             assert_eq!(dialer.next(Waker::noop()), None);
             thread::yield_now();

@@ -216,10 +216,7 @@ impl Driver {
         let Ok(link) = u32::try_from(event.token().0) else {
             return;
         };
-        let [first, last] = [0, u32::MAX].map(|generation| ConnectionId {
-            link,
-            life: generation,
-        });
+        let [first, last] = [0, u32::MAX].map(|generation| ConnectionId { link, generation });
         let Some((&connection, socket)) = self.sockets.range_mut(first..=last).next_back() else {
             return;
         };
@@ -317,7 +314,7 @@ impl Driver {
 }
 
 /// Returns the token of a connection's socket. `link` identifies the destination, and stays the same when the client
-/// reconnects. `life` counts the attempts to connect, and is not part of the token.
+/// reconnects. `generation` counts the attempts to connect, and is not part of the token.
 const fn token_of(connection: ConnectionId) -> Token {
     Token(connection.link as usize)
 }

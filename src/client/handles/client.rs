@@ -159,8 +159,8 @@ public_calls!(
         /// Finds a keyspace whose groups run the state machine `M`.
         ///
         /// # Errors
-        /// Returns `NoKeyspace` if there is no keyspace with this name, or if it runs another state machine (see
-        /// [`Machine::NAME`]). Returns `NotReached` if no node answered in time.
+        /// Returns `NoKeyspace` if there is no keyspace with this name, and `OtherMachine` if it runs another state
+        /// machine (see [`Machine::NAME`]). Returns `NotReached` if no node answered in time.
         pub async fn keyspace<M: Machine>(&self, name: &str) -> Result<Keyspace<M>, ClientError> {
             let cluster_map = awaitable(self.driver.slot_map(name)).await?;
             let slots = fetch_slots::<M>(&self.driver, &cluster_map, name).await?;
@@ -171,8 +171,7 @@ public_calls!(
         /// such as a counter.
         ///
         /// # Errors
-        /// See [`Self::keyspace`]. Also returns `NoKeyspace`, with an explanation, if the keyspace is spread over
-        /// several groups.
+        /// See [`Self::keyspace`]. Also returns `Spread` if the keyspace is spread over several groups.
         pub async fn session<M: Machine>(&self, keyspace: &str) -> Result<Session<M>, ClientError> {
             awaitable(self.keyspace(keyspace)).await?.only_session(keyspace)
         }

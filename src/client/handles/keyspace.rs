@@ -10,7 +10,7 @@
 
 use super::client::Client;
 use super::session::Session;
-use crate::error::{ClientError, spread_error};
+use crate::error::ClientError;
 use core::fmt;
 use core::marker::PhantomData;
 use margay_machine::Machine;
@@ -95,7 +95,7 @@ impl<M: Machine> Keyspace<M> {
         let mut sessions = self.sessions();
         let first = sessions.next();
         let only = first.filter(|_| sessions.next().is_none());
-        only.ok_or_else(|| spread_error(name))
+        only.ok_or_else(|| ClientError::Spread(name.to_owned()))
     }
 
     /// Returns a handle to the same keyspace with another timeout for its requests. This does not limit how long `lock`

@@ -13,9 +13,8 @@ use super::socket::Socket;
 use margay_types::{ClusterId, Rules, ShardId};
 use margay_wire::admin::{Request, read_answer};
 use margay_wire::client::{Answer, response};
-use margay_wire::code::AnyCode;
 use margay_wire::hello::{HELLO_BYTES, Hello, HelloKind};
-use margay_wire::{AnyFrame, AnyKind, Checksums, Code, Refusal, Splitter, WireError};
+use margay_wire::{Checksums, Code, Frame, FrameKind, Refusal, Splitter, WireError};
 use std::fmt::Display;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -175,7 +174,7 @@ impl Link {
             }
         })?;
         self.has_checksums = !self.stream.is_secure() && Checksums::are_known_by(&hello);
-        if let Some(code @ AnyCode::TlsRequired) = Hello::exact_refusal(&bytes) {
+        if let Some(code @ Code::TlsRequired) = hello.refusal {
             return Err(self.connection_error(&io::Error::other(code.text())));
         }
         self.newest_rules = Rules::new(hello.protocol_max);
@@ -231,11 +230,11 @@ impl Link {
                 Ok(count) => count,
                 Err(error) => return Err(self.connection_error(&error)),
             };
-            for frame in splitter.split_any(buffer.get(..count).unwrap_or_default()) {
+            for frame in splitter.split(buffer.get(..count).unwrap_or_default()) {
                 let frame =
                     frame.map_err(|error| self.connection_error(&io::Error::other(error)))?;
                 let mut awaited = (REQUEST_ID..).zip(&mut outcomes);
-                if frame.kind == AnyKind::Response
+                if frame.kind == FrameKind::Response
                     && let Some((_, outcome)) = awaited.find(|(id, _)| *id == frame.request)
                 {
                     *outcome = Some(self.decode_response::<Q>(frame));
@@ -245,10 +244,7 @@ impl Link {
         Ok(outcomes.into_iter().flatten().collect())
     }
 
-    fn decode_response<Q: Question>(
-        &self,
-        frame: AnyFrame<'_>,
-    ) -> Result<Q::Answer, OperatorError> {
+    fn decode_response<Q: Question>(&self, frame: Frame<'_>) -> Result<Q::Answer, OperatorError> {
         let response = response(frame.body).map_err(|error| self.decode_error(error))?;
         match response.answer {
             Answer::Done(output) => {

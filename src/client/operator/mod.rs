@@ -123,21 +123,10 @@ pub fn keyspace_list(
 /// Returns the lowest version, 1, in these cases:
 ///
 /// * The cluster has already set a version for the machine's groups.
-/// * A node does not answer, or does not report its versions of the machine.
+/// * A node does not report its versions of the machine.
 /// * The cluster still runs under the first cluster version, `Rules::FIRST`.
 ///
 /// Requesting version 1 leaves the choice to the cluster.
-#[must_use]
-pub fn version_of_all(endpoints: &[String], machine: &str, timeout: Duration) -> u32 {
-    let versions_timeout = timeout.min(VERSIONS_TIMEOUT_MIN).max(timeout / 4);
-    try_version_of_all(endpoints, machine, Deadline::after(versions_timeout)).unwrap_or(1)
-}
-
-/// The lower limit for the time that `version_of_all` waits for the nodes, which is otherwise a quarter of the caller's
-/// timeout. If the caller's whole timeout is below this limit, the whole timeout is used.
-const VERSIONS_TIMEOUT_MIN: Duration = Duration::from_secs(1);
-
-/// Works like [`version_of_all`], except that a node that does not answer causes an error. The caller can then retry.
 ///
 /// # Errors
 /// Fails if the cluster map cannot be fetched, or if the request to a node fails. Nothing is changed.
@@ -184,7 +173,7 @@ pub fn keyspace_create_spread(
     timeout: Duration,
 ) -> Result<SpreadCreated, OperatorError> {
     let request = KeyspaceCreateSpread {
-        asked: request.clone(),
+        request: request.clone(),
         spread: Spread::Even,
     };
     let created = ask_cluster(endpoints, &request, Deadline::after(timeout));

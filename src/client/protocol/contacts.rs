@@ -176,7 +176,7 @@ impl Protocol {
         let generation = self.links[number as usize].generation;
         let connection = ConnectionId {
             link: number,
-            life: generation,
+            generation,
         };
         self.hang_up(connection, "the node has left this address");
         let link = &mut self.links[number as usize];

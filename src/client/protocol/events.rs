@@ -38,7 +38,7 @@ use crate::protocol::state::session::{Binding, Session};
 use margay_types::mutant::{self, Mutant};
 use margay_types::{Index, NodeId, Rules, SequenceNumber};
 use margay_wire::client::{self, Answer, Attachment, Listen, Receipt, Response};
-use margay_wire::{AnyFrame, Refusal, WireError};
+use margay_wire::{Frame, Refusal, WireError};
 
 /// Whether more answers and events can still arrive for a session.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -176,7 +176,7 @@ impl Protocol {
     pub(super) fn on_event(
         &mut self,
         connection: ConnectionId,
-        frame: &AnyFrame<'_>,
+        frame: &Frame<'_>,
     ) -> Result<(), WireError> {
         // An event frame answers no request, so its field `request` carries the count of dropped events instead.
         let (event, lost) = (client::event(frame.body)?, frame.request);

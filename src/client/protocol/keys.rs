@@ -2,13 +2,13 @@
 //! code that does the I/O) use them to refer to these objects.
 
 /// Identifies one connection. Successive connections to the same destination share a *link*, and differ in their
-/// generation, `life`.
+/// `generation`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ConnectionId {
     /// The number of the link, which stays the same when the destination is dialed again.
     pub link: u32,
     /// The generation of the connection: 1 for the first dial of the link, 2 for the second, and so on.
-    pub life: u32,
+    pub generation: u32,
 }
 
 /// Identifies a session by its slot in a table, and a generation that counts the reuses of that slot. A later session

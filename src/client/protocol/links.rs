@@ -23,7 +23,7 @@ use crate::protocol::state::link::{AddressKind, Link, LinkState, Target};
 use crate::protocol::state::session::Binding;
 use margay_types::{ClusterId, Incarnation, NodeId, Rules, ShardId};
 use margay_wire::hello::{HELLO_BYTES, Hello, HelloKind};
-use margay_wire::{AnyFrame, AnyKind, Refusal};
+use margay_wire::{Frame, FrameKind, Refusal};
 
 impl Protocol {
     /// Returns the next connection to dial. Report the result with `on_connected` or `on_closed`.
@@ -144,7 +144,7 @@ impl Protocol {
         };
         let mut splitter = core::mem::take(&mut link.splitter);
         let mut failure = None;
-        for frame in splitter.split_any(bytes) {
+        for frame in splitter.split(bytes) {
             let result = frame
                 .map_err(|error| error.to_string())
                 .and_then(|frame| self.on_frame(connection, frame));
@@ -161,10 +161,10 @@ impl Protocol {
         }
     }
 
-    fn on_frame(&mut self, connection: ConnectionId, frame: AnyFrame<'_>) -> Result<(), String> {
-        let result = if frame.kind == AnyKind::Response {
+    fn on_frame(&mut self, connection: ConnectionId, frame: Frame<'_>) -> Result<(), String> {
+        let result = if frame.kind == FrameKind::Response {
             self.on_response(connection, frame.request, frame.body)
-        } else if frame.kind == AnyKind::Event {
+        } else if frame.kind == FrameKind::Event {
             self.on_event(connection, &frame)
         } else {
             return Err(format!(
@@ -185,10 +185,7 @@ impl Protocol {
             }
         };
         if let Some(code) = hello.refusal {
-            // The hello may carry a more specific code, which has no `Refusal` value. Only its text is reported then.
-            let exact_code = Hello::exact_refusal(bytes).unwrap_or(code.any());
-            let refusal = Refusal::without_detail(code).filter(|_| exact_code == code.any());
-            self.hang_up_refused(connection, refusal, exact_code.text());
+            self.hang_up_refused(connection, Refusal::without_detail(code), code.text());
             return false;
         }
         let now_ns = self.now_ns;
@@ -284,7 +281,7 @@ impl Protocol {
         link.become_dialing(address.clone(), address_kind);
         let connection = ConnectionId {
             link: number,
-            life: link.generation,
+            generation: link.generation,
         };
         self.dials.push_back(Dial {
             connection,
@@ -399,12 +396,12 @@ impl Protocol {
     /// Returns the link of a connection, or `None` if that connection has ended.
     pub(super) fn link(&self, connection: ConnectionId) -> Option<&Link> {
         let link = self.links.get(connection.link as usize)?;
-        (link.generation == connection.life && link.state != LinkState::Idle).then_some(link)
+        (link.generation == connection.generation && link.state != LinkState::Idle).then_some(link)
     }
 
     pub(super) fn link_mut(&mut self, connection: ConnectionId) -> Option<&mut Link> {
         let link = self.links.get_mut(connection.link as usize)?;
-        (link.generation == connection.life && link.state != LinkState::Idle).then_some(link)
+        (link.generation == connection.generation && link.state != LinkState::Idle).then_some(link)
     }
 
     /// Returns the id of a link's current connection, if the link is ready.
@@ -412,7 +409,7 @@ impl Protocol {
         let link = self.links.get(number as usize)?;
         link.is_ready().then_some(ConnectionId {
             link: number,
-            life: link.generation,
+            generation: link.generation,
         })
     }
 

@@ -11,7 +11,7 @@
 //! answer it.
 //!
 //! A *link* is the client's state for one destination. It outlasts its connections, which it numbers by generation
-//! (`ConnectionId::life`).
+//! (`ConnectionId::generation`).
 
 use super::Protocol;
 use super::request_number::{RequestKind, RequestNumber};
@@ -139,7 +139,7 @@ impl Protocol {
         };
         let silent = ConnectionId {
             link,
-            life: state.generation,
+            generation: state.generation,
         };
         let is_silent = state
             .silent_since_ns

@@ -385,8 +385,13 @@ pub(crate) fn classify_error(
             !(is_temporary || why.is_transient() || why.ends_session())
         }
         ClientError::Submit(why) => matches!(why, SubmitError::TooLarge { .. }),
-        ClientError::BadAnswer(_) | ClientError::NoKeyspace(_) | ClientError::NoGroup(_) => true,
+        ClientError::BadAnswer(_)
+        | ClientError::NoKeyspace(_)
+        | ClientError::OtherMachine { .. }
+        | ClientError::Spread(_)
+        | ClientError::NoGroup(_) => true,
         ClientError::NotReached { .. }
+        | ClientError::NoReplica { .. }
         | ClientError::TimedOut
         | ClientError::NoOutput(_)
         | ClientError::OutcomeUnknown(_) => false,

@@ -45,6 +45,10 @@ pub(crate) fn client_failure(endpoints: &[String], error: ClientError) -> Failur
                 true => "the nodes may be well: check the limits and the seccomp profile of this process",
                 false => "start a node, or name running nodes with --endpoints or MARGAY_ENDPOINTS",
             }),
+        ClientError::NoReplica { .. } => Failure::new(Code::Unreachable)
+            .with("nodes", nodes)
+            .with("reason", error)
+            .remedy("margay group list   shows the nodes of each group"),
         ClientError::TimedOut => timed_out(&nodes, &[]),
         ClientError::Refused(Refusal::CommandTooLarge { bytes_max }) => {
             too_large(bytes_max as usize)
@@ -61,9 +65,12 @@ pub(crate) fn client_failure(endpoints: &[String], error: ClientError) -> Failur
                 .with("reason", error)
                 .remedy(remedy)
         }
-        ClientError::NoKeyspace(_) | ClientError::NoGroup(_) | ClientError::Submit(_) => {
-            refused::about("nodes", nodes).because(error)
-        }
+        ClientError::NoKeyspace(_)
+        | ClientError::OtherMachine { .. }
+        | ClientError::Spread(_)
+        | ClientError::NoGroup(_)
+        | ClientError::Submit(_)
+        | _ => refused::about("nodes", nodes).because(error),
     }
 }
 

@@ -141,12 +141,9 @@ pub(crate) fn retry_lookup<T>(
     lookup: impl Fn() -> Result<T, ClientError>,
 ) -> Result<T, Failure> {
     // The client may be connected to a node that has not learnt of the new keyspace yet.
-    let found = retry(
-        deadline,
-        PAUSE,
-        lookup,
-        |it| matches!(it, Err(ClientError::NoKeyspace(missing)) if missing == name),
-    );
+    let found = retry(deadline, PAUSE, lookup, |it| {
+        matches!(it, Err(ClientError::NoKeyspace(_)))
+    });
     found.map_err(|error| {
         // The lookup asks the keyspace's first group which machine it runs. That request times out if the machine has
         // stopped. So after a timeout, ask the nodes whether it has.

@@ -108,10 +108,10 @@ impl ReplaceTarget<'_> {
                 on_progress(&progress_text);
                 last_progress = progress_text;
             }
-            // `Birth` is the step in which the new replica is created. After that step, each poll renews the creation
-            // deadline, so that it does not limit the copying.
+            // `Creating` is the step in which the new replica is created. After that step, each poll renews the
+            // creation deadline, so that it does not limit the copying.
             if let Replacement::UnderWay { step, .. } = replacement
-                && step != ReplaceStep::Birth
+                && step != ReplaceStep::Creating
             {
                 creation = Deadline::after(timeouts.creation);
             }
@@ -233,7 +233,7 @@ fn format_progress(replacement: Replacement) -> String {
             ..
         } => {
             let step_text = match step {
-                ReplaceStep::Birth => {
+                ReplaceStep::Creating => {
                     "waiting until its node runs, and the other voters answer".to_owned()
                 }
                 ReplaceStep::Filling => format!("has {match_index} of {commit} entries"),
@@ -296,6 +296,6 @@ mod tests {
         };
         let filling = format_progress(under_way(ReplaceStep::Filling));
         assert_eq!(filling, "replica 4   has 5 of 9 entries");
-        assert!(format_progress(under_way(ReplaceStep::Birth)).contains("its node runs"));
+        assert!(format_progress(under_way(ReplaceStep::Creating)).contains("its node runs"));
     }
 }

@@ -3,7 +3,7 @@
 use super::snapshot::ClusterSnapshot;
 use margay_engine::codes::{Code, Failure};
 use margay_types::{
-    ClusterId, GroupId, Incarnation, Index, NodeId, ProcessLife, ReplicaNumber, ShardId, Term,
+    BootId, ClusterId, GroupId, Incarnation, Index, NodeId, ReplicaNumber, ShardId, Term,
 };
 use margay_wire::admin::{
     Formation, GroupStatus, Keyspace, LeaderHint, Map, MapGroup, MapNode, MemberStatus, MemberType,
@@ -96,7 +96,7 @@ pub(crate) fn up(node: NodeId, mut groups: Vec<GroupStatus>) -> NodeAnswer {
     NodeAnswer::Up(Box::new(Status {
         version: "0.1.0".to_owned(),
         incarnation: Incarnation::new([1; 16]),
-        life: ProcessLife::new(1),
+        boot_id: BootId::new(1),
         formation: Formation::Member {
             cluster: CLUSTER,
             name: "prod".to_owned(),

@@ -63,7 +63,7 @@ impl Door {
     /// Connects to the cluster, and opens the keyspace. Blocks, so it must not be called in a Tokio task.
     ///
     /// # Errors
-    /// Returns `NoKeyspace` if the keyspace does not exist, does not run `kv`, or has more than one Raft group. Also
+    /// Fails if the keyspace does not exist, does not run `kv`, or has more than one Raft group. Also
     /// fails if the cluster cannot be reached or refuses the connection.
     pub fn connect(mut settings: Settings) -> Result<Self, ClientError> {
         settings.latency = ClusterLatency::ask(&settings.addresses, settings.timeout);

@@ -95,7 +95,7 @@ impl StoreSession {
         if i64::try_from(initial_status.standing.revision).is_err() {
             let why =
                 "the revision of the keyspace is above 2^63, which etcd's clients cannot read";
-            return Err(ClientError::NoKeyspace(why.to_owned()));
+            return Err(ClientError::BadAnswer(why.to_owned()));
         }
         require_admin_for_users(&session, &initial_status).await?;
         let cluster = client.driver().refresh_map().await?.cluster;

@@ -160,7 +160,10 @@ impl From<ClientError> for Failure {
             ClientError::Refused(Refusal::NotFound) => {
                 Cause::NotFound.because("the keyspace was deleted")
             }
-            ClientError::NoKeyspace(_) | ClientError::NoGroup(_) => Cause::NotFound.because(error),
+            ClientError::NoKeyspace(_)
+            | ClientError::OtherMachine { .. }
+            | ClientError::Spread(_)
+            | ClientError::NoGroup(_) => Cause::NotFound.because(error),
             ClientError::Refused(Refusal::CommandTooLarge { .. })
             | ClientError::Submit(SubmitError::TooLarge { .. }) => Cause::TooLarge.because(error),
             ClientError::Refused(why) if why.ends_session() || *why == Refusal::TooManySessions => {
@@ -179,7 +182,9 @@ impl From<ClientError> for Failure {
             | ClientError::Submit(_)
             | ClientError::NotReached { .. }
             | ClientError::TimedOut
-            | ClientError::OutcomeUnknown(_) => Cause::Unavailable.because(error),
+            | ClientError::NoReplica { .. }
+            | ClientError::OutcomeUnknown(_)
+            | _ => Cause::Unavailable.because(error),
         }
     }
 }

@@ -10,7 +10,7 @@
 use super::system::System;
 use crate::limits::AUDIT_RECORDS_MAX;
 use margay_machine::{Answer, Apply, Commit, Context, View, shared};
-use margay_types::ProcessLife;
+use margay_types::BootId;
 use margay_wire::admin::audit::{
     AUDIT_PAGE_RECORDS, AuditAppend, AuditPage, AuditRecord, AuditRequest, AuditStored,
 };
@@ -29,13 +29,13 @@ pub(super) struct Audit {
     ///
     /// Each process counts its own records, independently of the record numbers. A record whose sequence number is not
     /// above this value is ignored as a duplicate. A process leaves the map when its newest record is dropped.
-    stored: shared::Map<ProcessLife, u64>,
+    stored: shared::Map<BootId, u64>,
 }
 
 impl Audit {
     /// Returns the sequence number of the last record that the process `boot_id` has stored. Returns 0 if it has stored
     /// none, or if that record has been dropped.
-    fn stored(&self, boot_id: ProcessLife) -> u64 {
+    fn stored(&self, boot_id: BootId) -> u64 {
         self.stored.get(&boot_id).copied().unwrap_or(0)
     }
 
@@ -123,7 +123,7 @@ impl Answer<AuditStored> for System {
     type Output<'a> = u64;
 
     fn answer(&self, query: AuditStored, _: &View) -> u64 {
-        self.audit.stored(query.life)
+        self.audit.stored(query.boot_id)
     }
 }
 
@@ -136,7 +136,7 @@ mod tests {
         let mut audit = Audit::default();
         for boot_id in 0..AUDIT_RECORDS_MAX + 10 {
             let mut record = AuditRecord::default();
-            record.id = (ProcessLife::new(boot_id), 1);
+            record.id = (BootId::new(boot_id), 1);
             audit.append(vec![record.clone(), record], FAIR_DROPPING_SINCE);
         }
         let counts = [audit.records.len(), audit.stored.len()];
@@ -155,7 +155,7 @@ mod tests {
         ] {
             let record = |count: u64| {
                 let mut record = AuditRecord::default();
-                record.id = (ProcessLife::new(1), count);
+                record.id = (BootId::new(1), count);
                 record.principal = Some(if count <= 3 { "root" } else { "flood" }.to_owned());
                 record
             };

@@ -19,7 +19,7 @@ use super::policies::StoredPolicies;
 use super::system::{Founding, System};
 use margay_machine::{Decode, DecodeError, Encode, Machine, Residual, Sink, shared};
 use margay_types::Stamp;
-use margay_wire::admin::system::{Creation, Placed};
+use margay_wire::admin::system::{Creation, NodeReplacement};
 use margay_wire::admin::{Keyspace, Slots};
 use serde::{Deserialize, Serialize};
 
@@ -69,7 +69,7 @@ struct FrozenSystem4 {
     stamps: shared::Map<String, Stamp>,
     deletions: Deletions,
     /// The nodes whose data directory was replaced before version 6, by node number (`System::replacements`).
-    places: shared::Map<u16, Placed>,
+    places: shared::Map<u16, NodeReplacement>,
 }
 
 /// The format of version 3.

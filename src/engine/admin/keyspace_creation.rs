@@ -5,13 +5,13 @@
 //! There are several commands, because those of older versions of `System` must still be applied:
 //!
 //! * `KeyspaceCreate` carries only the user's request. It includes the *options* for the keyspace's machine.
-//! * `KeyspaceFound` ("to found", not "to find") adds the *settings* with which the groups start. These include the
+//! * `CreateWithSettings` adds the *settings* with which the groups start. These include the
 //!   options with their defaults filled in, and the machine's version.
 //! * `KeyspacePlace` (since version 6) also adds the first members of each group, which the leader has chosen. For the
 //!   other two commands, `System` chooses the members itself.
 //!
-//! These three commands store all keys in the keyspace's first group. `KeyspaceFoundSpread` and `KeyspacePlaceSpread`
-//! distribute the keys over all its groups.
+//! These three commands store all keys in the keyspace's first group. `CreateSpreadWithSettings` and
+//! `KeyspacePlaceSpread` distribute the keys over all its groups.
 //!
 //! `System::stamp` gives the new groups a *stamp*: a hash that tells them apart from other groups that get the same ids
 //! after group 0 has lost entries.
@@ -22,7 +22,9 @@ use crate::limits::{GROUPS_PER_KEYSPACE_MAX, GROUPS_PER_NODE_MAX, REPLICAS_DEFAU
 use margay_machine::{Apply, Commit, Context, Settings};
 use margay_types::{GroupId, Index, LogTime, NodeId, ReplicaNumber};
 use margay_wire::admin::placement::{KeyspacePlace, KeyspacePlaceSpread};
-use margay_wire::admin::system::{Creation, CreationMember, KeyspaceFound, KeyspaceFoundSpread};
+use margay_wire::admin::system::{
+    CreateSpreadWithSettings, CreateWithSettings, Creation, CreationMember,
+};
 use margay_wire::admin::{
     Keyspace, KeyspaceCreate, KeyspaceCreated, KeyspaceRefusal, Slots, SpreadCreated,
 };
@@ -212,11 +214,14 @@ impl System {
     fn create_with_settings(
         &mut self,
         created: Index,
-        command: KeyspaceFound,
+        command: CreateWithSettings,
         distribution: KeyDistribution,
         chosen: ChosenMembers<'_>,
     ) -> KeyspaceCreated {
-        let KeyspaceFound { asked, settings } = command;
+        let CreateWithSettings {
+            request: asked,
+            settings,
+        } = command;
         let Some(decoded) = Settings::decode(&settings) else {
             return KeyspaceCreated::Refused(KeyspaceRefusal::BadOptions);
         };
@@ -267,7 +272,7 @@ impl System {
         distribution: KeyDistribution,
         version: u32,
     ) -> KeyspaceCreated {
-        let has_default_replicas = command.found.asked.replicas == 0;
+        let has_default_replicas = command.found.request.replicas == 0;
         let created =
             self.create_with_settings(index, command.found, distribution, Some(&command.members));
         self.stamp(&created, time, 6);
@@ -379,13 +384,13 @@ impl Apply<KeyspaceCreate> for System {
     }
 }
 
-impl Apply<KeyspaceFound> for System {
+impl Apply<CreateWithSettings> for System {
     type Output = KeyspaceCreated;
     const OUTPUT_BYTES_MAX: usize = 16 << 10;
 
     fn apply(
         &mut self,
-        commit: Commit<KeyspaceFound>,
+        commit: Commit<CreateWithSettings>,
         context: &mut Context<Self>,
     ) -> KeyspaceCreated {
         let created = self.create_with_settings(
@@ -399,16 +404,16 @@ impl Apply<KeyspaceFound> for System {
     }
 }
 
-impl Apply<KeyspaceFoundSpread> for System {
+impl Apply<CreateSpreadWithSettings> for System {
     type Output = SpreadCreated;
     const OUTPUT_BYTES_MAX: usize = 16 << 10;
 
     fn apply(
         &mut self,
-        commit: Commit<KeyspaceFoundSpread>,
+        commit: Commit<CreateSpreadWithSettings>,
         context: &mut Context<Self>,
     ) -> SpreadCreated {
-        let KeyspaceFoundSpread(found) = commit.command;
+        let CreateSpreadWithSettings(found) = commit.command;
         let created = self.create_with_settings(commit.index, found, KeyDistribution::Spread, None);
         self.stamp(&created, commit.time, context.version());
         SpreadCreated::Answered(created)

@@ -3,7 +3,7 @@
 //! *incarnation*.
 //!
 //! In the protocol's types, a *place* is a node number, and has nothing to do with the placement of replicas. The
-//! command `PlaceChange` makes a replacement, `Placed` describes one, and the query `Places` lists them.
+//! command `PlaceChange` makes a replacement, `NodeReplacement` describes one, and the query `Places` lists them.
 //!
 //! Before version 6 of the machine, a replacement is stored in `System::replacements`, where it overrides a node of the
 //! genesis (the cluster's initial configuration). Since version 6, a replacement changes the node table, which has a
@@ -13,7 +13,7 @@ use super::nodes::Table;
 use super::system::System;
 use margay_machine::{Answer, Apply, Commit, Context, View};
 use margay_types::{Incarnation, Index};
-use margay_wire::admin::system::{PlaceChange, Placed, Places};
+use margay_wire::admin::system::{NodeReplacement, PlaceChange, Places};
 use margay_wire::admin::{CLUSTER_NODES_MAX, MapNode, NodeEnd, NodeRow, NodeState};
 
 impl System {
@@ -98,24 +98,24 @@ impl Apply<PlaceChange> for System {
         if lost_has_number && !is_in_use {
             let number = new.node.number();
             self.replacements
-                .insert(number, Placed { node: new, since });
+                .insert(number, NodeReplacement { node: new, since });
             self.apply_replacements();
         }
     }
 }
 
 impl Answer<Places> for System {
-    type Output<'a> = Vec<Placed>;
+    type Output<'a> = Vec<NodeReplacement>;
 
     /// Returns the replacements. Once a table is stored, the answer has all live nodes that were added after the
     /// cluster was formed, including those that joined under a new number.
-    fn answer(&self, _: Places, _: &View) -> Vec<Placed> {
+    fn answer(&self, _: Places, _: &View) -> Vec<NodeReplacement> {
         let Some(table) = &self.table else {
             let replacements = self.replacements.iter();
             return replacements.map(|(_, placed)| placed.clone()).collect();
         };
         let added_later = table.live_rows().filter(|row| row.since > Index::ZERO);
-        let placed = |row: &NodeRow| Placed {
+        let placed = |row: &NodeRow| NodeReplacement {
             node: row.into(),
             since: row.since,
         };

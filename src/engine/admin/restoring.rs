@@ -28,7 +28,7 @@ impl System {
     /// seeded with the same state hashes, opens in a late enough era, and distributes its keys as requested. If the
     /// request names a number of replicas, that must match too.
     fn answer_if_taken(&self, restore: &KeyspaceRestore) -> Option<KeyspaceRestored> {
-        let asked = &restore.asked;
+        let asked = &restore.request;
         let known = self.keyspaces.get(&asked.name)?;
         let creations = || {
             known
@@ -73,7 +73,10 @@ impl System {
     /// recovery after the loss of a quorum advances the era, and must not open the keyspace. The eras in the gap may
     /// overlap with those of other keyspaces, because no client gets a fencing token in them.
     fn opening_era(&self, restore: &KeyspaceRestore) -> u32 {
-        let lowest_for_name = self.eras.next_era_for(&restore.asked.name).max(restore.era);
+        let lowest_for_name = self
+            .eras
+            .next_era_for(&restore.request.name)
+            .max(restore.era);
         let floor = lowest_for_name
             .saturating_add(Host::CLOSED_ERAS)
             .max(self.eras.next_era_for_any());
@@ -108,7 +111,7 @@ impl Answer<KeyspaceRestore> for System {
 
     fn answer(&self, restore: KeyspaceRestore, _: &View) -> Option<KeyspaceRestored> {
         self.answer_if_taken(&restore).or_else(|| {
-            let was_used = self.eras.next_era_for(&restore.asked.name) > 0;
+            let was_used = self.eras.next_era_for(&restore.request.name) > 0;
             (restore.era == KeyspaceRestore::KEEPS_NUMBERS && was_used)
                 .then_some(KeyspaceRestored::EarlierEra)
         })

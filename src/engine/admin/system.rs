@@ -52,9 +52,9 @@ use margay_wire::admin::placement::{
     SettingPut,
 };
 use margay_wire::admin::system::{
-    BirthSettings, Creation, CreationList, Creations, Directory, DirectoryAnswer, KeyspaceFound,
-    KeyspaceFoundSpread, MachineVersions, MachinesRaise, NodeChangeCheck, NodeRows, PlaceChange,
-    Placed, Places, SpreadKeyspaces,
+    CreateSpreadWithSettings, CreateWithSettings, Creation, CreationList, Creations, Directory,
+    DirectoryAnswer, InitialSettings, MachineVersions, MachinesRaise, NodeChangeCheck,
+    NodeReplacement, NodeRows, PlaceChange, Places, SpreadKeyspaces,
 };
 use margay_wire::admin::{
     CensusRequest, Keyspace, KeyspaceCreate, KeyspaceDelete, KeyspaceList, KeyspaceListRequest,
@@ -91,7 +91,7 @@ pub struct System {
     pub(super) eras: Eras,
     /// The nodes whose original data directory was replaced before version 6, by node number. Later replacements are in
     /// `table`.
-    pub(super) replacements: shared::Map<u16, Placed>,
+    pub(super) replacements: shared::Map<u16, NodeReplacement>,
     pub(super) placements: Placements,
     /// The roles that users have been granted.
     pub(super) grants: Grants,
@@ -104,9 +104,9 @@ pub struct System {
 // module `checkpoint` does.
 operations! { System {
     command 1 KeyspaceCreate;
-    command 3 KeyspaceFound;
+    command 3 CreateWithSettings;
     command 4 MachinesRaise;
-    command 5 KeyspaceFoundSpread;
+    command 5 CreateSpreadWithSettings;
     command 6 KeyspaceDelete;
     command 7 PlaceChange;
     command 8 NodeChange;
@@ -122,7 +122,7 @@ operations! { System {
     query 1 Creations;
     query 2 Directory;
     query 3 KeyspaceListRequest;
-    query 4 BirthSettings;
+    query 4 InitialSettings;
     query 5 MachineVersions;
     query 6 SpreadKeyspaces;
     query 7 CensusRequest;
@@ -193,11 +193,11 @@ impl Apply<MachinesRaise> for System {
     }
 }
 
-impl Answer<BirthSettings> for System {
+impl Answer<InitialSettings> for System {
     type Output<'a> = Option<Vec<u8>>;
 
     /// Returns the encoded settings with which a keyspace was created.
-    fn answer(&self, query: BirthSettings, _: &View) -> Option<Vec<u8>> {
+    fn answer(&self, query: InitialSettings, _: &View) -> Option<Vec<u8>> {
         let creation_settings = self.creation_settings.get(&query.keyspace);
         creation_settings.map(|creation_settings| creation_settings.settings.clone())
     }

@@ -43,7 +43,7 @@ fn apply_at<C: SystemCommand>(host: &mut Host, time: LogTime, command: &C) -> C:
 }
 
 /// A request with these options. With defaults filled in, they become `with_defaults`.
-fn found(options: &[u8], whole: &[u8]) -> KeyspaceFound {
+fn found(options: &[u8], whole: &[u8]) -> CreateWithSettings {
     let settings = Settings {
         rules: Rules::NEWEST,
         limits: Limits::default(),
@@ -51,8 +51,8 @@ fn found(options: &[u8], whole: &[u8]) -> KeyspaceFound {
         outputs: &[],
         options: whole,
     };
-    KeyspaceFound {
-        asked: wanted(options),
+    CreateWithSettings {
+        request: wanted(options),
         settings: settings.encode(),
     }
 }
@@ -71,10 +71,10 @@ fn the_same_request_finds_its_keyspace_whatever_the_defaults_are_by_now() {
     assert_eq!(apply(&mut host, &found(&[6], &[6])), refused);
 }
 
-fn spread(groups: u32) -> KeyspaceFoundSpread {
+fn spread(groups: u32) -> CreateSpreadWithSettings {
     let mut found = found(&[], &[5]);
-    found.asked.groups = groups;
-    KeyspaceFoundSpread(found)
+    found.request.groups = groups;
+    CreateSpreadWithSettings(found)
 }
 
 fn slots(host: &mut Host) -> Vec<KeyspaceSlots> {
@@ -103,10 +103,10 @@ fn the_keys_of_a_keyspace_are_spread_when_that_was_asked_for() {
     );
     // The same request without slots means another keyspace, because its programs would look for all keys in the
     // first group.
-    let KeyspaceFoundSpread(unspread) = spread(3);
+    let CreateSpreadWithSettings(unspread) = spread(3);
     let refused = KeyspaceCreated::Refused(KeyspaceRefusal::Exists);
     assert_eq!(apply(&mut host, &unspread), refused);
-    assert_eq!(apply(&mut host, &unspread.asked), refused);
+    assert_eq!(apply(&mut host, &unspread.request), refused);
 }
 
 fn census(host: &Host) -> margay_wire::admin::Census {
@@ -181,7 +181,7 @@ fn the_oldest_deletions_are_forgotten() {
 #[test]
 fn a_keyspace_that_did_not_ask_for_it_is_not_spread_later() {
     let mut host = founded();
-    let KeyspaceFoundSpread(unspread) = spread(3);
+    let CreateSpreadWithSettings(unspread) = spread(3);
     apply(&mut host, &unspread);
     let refused = KeyspaceCreated::Refused(KeyspaceRefusal::Exists);
     assert_eq!(
@@ -195,7 +195,7 @@ fn a_keyspace_that_did_not_ask_for_it_is_not_spread_later() {
 #[test]
 fn one_group_is_the_same_keyspace_spread_or_not() {
     let mut host = founded();
-    let KeyspaceFoundSpread(unspread) = spread(1);
+    let CreateSpreadWithSettings(unspread) = spread(1);
     let KeyspaceCreated::Created(keyspace) = apply(&mut host, &unspread) else {
         panic!("it is new");
     };

@@ -65,7 +65,6 @@ impl Code {
             Self::KernelRefused => &process::KERNEL_REFUSED,
             Self::ShardPanicked => &process::SHARD_PANICKED,
             Self::ShardFailed => &process::SHARD_FAILED,
-            Self::BuffersNotRegistered => &process::BUFFERS_NOT_REGISTERED,
             Self::StopTooLong => &process::STOP_TOO_LONG,
             Self::DirectoryLocked => &directory::DIRECTORY_LOCKED,
             Self::NotFormatted => &directory::NOT_FORMATTED,

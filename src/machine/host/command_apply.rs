@@ -184,7 +184,9 @@ impl Host {
             None => return Ok(Code::Skipped),
         }
         if !self.chain.is_header_intact(entry.index, effects) {
-            let message = String::from("its output replaced what `encode` was to append to");
+            let message = String::from(
+                "`encode` of its output removed bytes from the buffer, but may only append",
+            );
             return Err(self.fail(
                 Callback::new(entry.index, effects.callback_count),
                 cause,

@@ -116,7 +116,7 @@ impl KeptState {
     pub(super) fn check_reinstated(&self) -> Result<(), String> {
         if let Some(id) = self.changes.dropped.borrow().first() {
             return Err(format!(
-                "part {} of entry {} was dropped, although it lives: `reinstate` must not decide",
+                "part {} of entry {} was dropped, although it is still kept: `reinstate` must not decide",
                 id.part(),
                 id.index()
             ));

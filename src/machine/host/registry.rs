@@ -291,13 +291,6 @@ impl Registry {
         self
     }
 
-    /// Replaces the function that wraps the calls into state machines in order to catch their panics.
-    #[must_use]
-    pub fn with_guard(mut self, guard: Guard) -> Self {
-        self.guard = guard;
-        self
-    }
-
     /// Registers the state machine `M` under `name`. Replaces a machine that `machine_by_default` has registered under
     /// that name.
     ///

@@ -37,13 +37,6 @@ impl Stopped {
         self.reason == StopReason::Refused && self.message == Self::BEING_BUILT
     }
 
-    /// Returns whether the stop is temporary, because the state is still being received or read. If nothing goes wrong,
-    /// the replica will run without an operator's help.
-    #[must_use]
-    pub fn is_passing(&self) -> bool {
-        self.awaits_state() || self.is_being_built()
-    }
-
     /// Returns whether this is a new replica that is only waiting to receive the state from another member.
     #[must_use]
     pub fn awaits_state(&self) -> bool {

@@ -405,7 +405,7 @@ impl SessionTable {
     fn subtract_cached(&mut self, bytes: u64) {
         assert!(
             bytes <= self.cached_bytes,
-            "a session lets go of {bytes} bytes, and all have {}",
+            "a session releases {bytes} bytes, and all have {}",
             self.cached_bytes
         );
         self.cached_bytes -= bytes;

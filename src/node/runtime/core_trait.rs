@@ -8,7 +8,7 @@
 //! Terms:
 //! * A *peer* is a shard of another node.
 //! * A *hello* is the first message on a connection, and identifies its sender.
-//! * A *boot id* (type `ProcessLife`) identifies one run of a node's process.
+//! * A *boot id* (type `BootId`) identifies one run of a node's process.
 //! * A *forced recovery* is an operator's order that the cluster's metadata group continue without its quorum. It
 //!   excludes the lost nodes from the cluster.
 
@@ -17,9 +17,9 @@ use margay_engine::shard::{
     BusyTime, ConnectionId, NodeLocations, PeerId, Principal, SiblingMessage,
 };
 use margay_engine::storage::WriteToken;
-use margay_types::{ClusterId, Incarnation, NodeId, ProcessLife, Rules, ShardId};
+use margay_types::{BootId, ClusterId, Incarnation, NodeId, Rules, ShardId};
 use margay_wire::hello::Counts;
-use margay_wire::{AnyCode, AnyFrame, Hello};
+use margay_wire::{Frame, Hello};
 use std::io;
 
 /// The identity that a shard presents to the other side of a connection. `cluster` and `node` change once, when the
@@ -34,7 +34,7 @@ pub struct Identity {
     /// The id of the node's data directory.
     pub incarnation: Incarnation,
     /// The id of this run of the process.
-    pub boot_id: ProcessLife,
+    pub boot_id: BootId,
     /// The number of this shard within the node.
     pub shard: ShardId,
     /// The number of shards on the node.
@@ -48,7 +48,7 @@ pub struct Identity {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PeerHello {
     /// The id of the current run of the peer's process.
-    pub boot_id: ProcessLife,
+    pub boot_id: BootId,
     /// The newest version of the cluster protocol that the peer supports.
     pub newest_rules: Rules,
 }
@@ -84,7 +84,7 @@ pub trait Core {
     fn on_client_principal(&mut self, _connection: ConnectionId, _principal: Principal) {}
 
     /// Called for each frame from a client or an operator. The frame borrows a buffer of the runtime.
-    fn on_client_frame(&mut self, connection: ConnectionId, frame: AnyFrame<'_>);
+    fn on_client_frame(&mut self, connection: ConnectionId, frame: Frame<'_>);
 
     /// Called when a client's or an operator's connection has closed. Its id is not reused, unless a 32-bit counter in
     /// the id wraps around.
@@ -101,9 +101,9 @@ pub trait Core {
     fn admit_peer(
         &mut self,
         _peer: PeerId,
-        _boot_id: ProcessLife,
+        _boot_id: BootId,
         _counts: Counts,
-    ) -> Result<(), AnyCode> {
+    ) -> Result<(), margay_wire::Code> {
         Ok(())
     }
 
@@ -118,7 +118,7 @@ pub trait Core {
     /// process that has answered.
     ///
     /// The runtime probes a node if two processes claim to be that node, or if a forced recovery has excluded the node.
-    fn on_probed(&mut self, _incarnation: Incarnation, _boot_id: ProcessLife) {}
+    fn on_probed(&mut self, _incarnation: Incarnation, _boot_id: BootId) {}
 
     /// Called when this process turns out to be a duplicate, because another process is the real instance of this node.
     /// This process must then exit. `_reason` is a text for the operator.
@@ -129,7 +129,7 @@ pub trait Core {
     fn on_peer_up(&mut self, peer: PeerId, hello: PeerHello);
 
     /// Called for each frame from a connected peer.
-    fn on_peer_frame(&mut self, peer: PeerId, frame: AnyFrame<'_>);
+    fn on_peer_frame(&mut self, peer: PeerId, frame: Frame<'_>);
 
     /// Returns whether a peer's frame has contained a damaged log record since the last call. If so, the runtime closes
     /// the connection.
@@ -151,10 +151,10 @@ pub trait Core {
     }
 
     /// Called with another node's introduction, if this node has opened the connection.
-    fn on_introduction(&mut self, _frame: AnyFrame<'_>) {}
+    fn on_introduction(&mut self, _frame: Frame<'_>) {}
 
     /// Called with another node's introduction, if that node (the *caller*) has opened the connection.
-    fn on_introduction_of_caller(&mut self, frame: AnyFrame<'_>) {
+    fn on_introduction_of_caller(&mut self, frame: Frame<'_>) {
         self.on_introduction(frame);
     }
 

@@ -194,7 +194,7 @@ impl KeeperModel {
         match digest_of(parts.iter().copied()) == *kept {
             true => Ok(()),
             false => Err(format!(
-                "at index {index} the replicas do not keep what the model says: {parts:?}"
+                "at index {index} the replicas do not keep what the model content: {parts:?}"
             )),
         }
     }

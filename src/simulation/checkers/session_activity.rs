@@ -18,7 +18,7 @@ use margay_types::{GroupId, SessionId, Term};
 use margay_wire::client::{
     Answer, Attachment, attach, attached, command, detached, keep_alive, open, query, response,
 };
-use margay_wire::{AnyKind, Splitter};
+use margay_wire::{FrameKind, Splitter};
 use std::collections::BTreeMap;
 
 /// Identifies a session in the cluster, by its group and its id in that group.
@@ -52,19 +52,19 @@ impl SessionActivity {
     /// a successful response.
     pub fn on_frame(&mut self, now_ns: u64, connection: ConnectionNumber, frame: &OwnedFrame) {
         let (kind, body) = (frame.kind, frame.body.as_slice());
-        let request = if kind == AnyKind::Open {
+        let request = if kind == FrameKind::Open {
             open(body).ok().map(|it| PendingRequest::Bind(it.group))
-        } else if kind == AnyKind::Attach {
+        } else if kind == FrameKind::Attach {
             attach(body).ok().map(|it| PendingRequest::Bind(it.group))
-        } else if kind == AnyKind::Command {
+        } else if kind == FrameKind::Command {
             command(body)
                 .ok()
                 .map(|it| PendingRequest::Operation(it.attachment))
-        } else if kind == AnyKind::Query {
+        } else if kind == FrameKind::Query {
             query(body)
                 .ok()
                 .map(|it| PendingRequest::Operation(it.attachment))
-        } else if kind == AnyKind::KeepAlive {
+        } else if kind == FrameKind::KeepAlive {
             let items = keep_alive(body).flatten();
             Some(PendingRequest::KeepAlive(
                 items.map(|it| it.attachment).collect(),
@@ -87,7 +87,7 @@ impl SessionActivity {
         led_term: impl Fn(GroupId) -> Option<Term>,
     ) {
         let mut splitter = Splitter::default();
-        for frame in splitter.split_any(bytes).flatten() {
+        for frame in splitter.split(bytes).flatten() {
             let Some((at_ns, request)) = self.requests.remove(&(connection, frame.request)) else {
                 continue;
             };

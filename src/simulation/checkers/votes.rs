@@ -7,7 +7,7 @@
 use margay_raft::Message;
 use margay_types::{GroupId, ReplicaNumber, Term};
 use margay_wire::peer::{self, Envelope};
-use margay_wire::{AnyKind, Splitter};
+use margay_wire::{FrameKind, Splitter};
 use std::collections::BTreeMap;
 
 /// Records the votes and the leader of each term of each group, and detects conflicts between them.
@@ -26,16 +26,16 @@ impl VoteChecker {
     /// cannot be decoded.
     pub fn on_sent(&mut self, bytes: &[u8]) -> Result<(), String> {
         let mut splitter = Splitter::default();
-        for frame in splitter.split_any(bytes) {
+        for frame in splitter.split(bytes) {
             let frame = frame.map_err(|error| format!("a shard sends a broken frame: {error}"))?;
-            if frame.kind == AnyKind::PeerAppend {
+            if frame.kind == FrameKind::PeerAppend {
                 let (envelope, append, _) = peer::append(frame.body)
                     .map_err(|error| format!("a shard sends a broken append: {error}"))?;
                 self.note_leader(&envelope, append.term)?;
                 continue;
             }
             // Apart from appends, only `PeerMessages` frames show votes or leaders.
-            if frame.kind != AnyKind::PeerMessages {
+            if frame.kind != FrameKind::PeerMessages {
                 continue;
             }
             for message in peer::messages(frame.body) {

@@ -4,7 +4,7 @@
 use crate::network::ConnectionNumber;
 use crate::node::node::{Node, Phase};
 use crate::node::sockets::{LocalIdentity, ReceiveEffects};
-use margay_types::{ClusterId, ProcessLife, ShardId};
+use margay_types::{BootId, ClusterId, ShardId};
 use margay_wire::Checksums;
 
 impl Node {
@@ -13,8 +13,8 @@ impl Node {
     /// The id is built from the node's slot and its number of starts. `continued_boot_id` overrides it, to simulate a
     /// process that was resumed from a snapshot of a virtual machine.
     #[must_use]
-    pub fn current_boot_id(&self) -> ProcessLife {
-        let own_boot_id = ProcessLife::new(((self.slot as u64 + 1) << 32) | self.start_count);
+    pub fn current_boot_id(&self) -> BootId {
+        let own_boot_id = BootId::new(((self.slot as u64 + 1) << 32) | self.start_count);
         self.continued_boot_id.unwrap_or(own_boot_id)
     }
 

@@ -3,8 +3,8 @@
 
 use crate::node::environment::VirtualEnvironment;
 use margay_engine::shard::{ConnectionId, PeerId, Principal, Shard};
-use margay_types::ProcessLife;
-use margay_wire::{AnyFrame, AnyKind};
+use margay_types::BootId;
+use margay_wire::{Frame, FrameKind};
 
 /// A network event for one shard of a simulated node.
 #[derive(Debug)]
@@ -19,7 +19,7 @@ pub enum Input {
     ClientClosed(ConnectionId),
     /// A peer (a shard of another node) has connected. The second field is the boot id, which identifies the peer's
     /// current process.
-    PeerUp(PeerId, ProcessLife),
+    PeerUp(PeerId, BootId),
     /// A frame arrived from a peer.
     PeerFrame(PeerId, OwnedFrame),
     /// Another node of the cluster has sent its table of the cluster's nodes. It does so when the two nodes could not
@@ -33,7 +33,7 @@ pub enum Input {
 #[derive(Clone, Debug)]
 pub struct OwnedFrame {
     /// The kind of the frame.
-    pub kind: AnyKind,
+    pub kind: FrameKind,
     /// The number of the request. A response carries the number of the request that it answers.
     pub request: u64,
     /// The bytes after the header.
@@ -41,7 +41,7 @@ pub struct OwnedFrame {
 }
 
 impl OwnedFrame {
-    pub(crate) fn copy_of(frame: &AnyFrame<'_>) -> Self {
+    pub(crate) fn copy_of(frame: &Frame<'_>) -> Self {
         Self {
             kind: frame.kind,
             request: frame.request,
@@ -51,8 +51,8 @@ impl OwnedFrame {
 
     /// Returns a borrowed view of the frame, with no flags set.
     #[must_use]
-    pub fn as_frame(&self) -> AnyFrame<'_> {
-        AnyFrame {
+    pub fn as_frame(&self) -> Frame<'_> {
+        Frame {
             kind: self.kind,
             flags: 0,
             request: self.request,

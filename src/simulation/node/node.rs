@@ -25,7 +25,7 @@ use margay_engine::shard::{
 };
 use margay_engine::storage::{Disk, LogOptions, SpaceLevel};
 use margay_machine::Registry;
-use margay_types::{ClusterId, Incarnation, NodeId, ProcessLife, ShardId};
+use margay_types::{BootId, ClusterId, Incarnation, NodeId, ShardId};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -80,7 +80,7 @@ pub struct Node {
     pub start_count: u64,
     /// If set, the process uses this boot id (the identity of a process) instead of its own. This simulates a process
     /// that was resumed from a snapshot of a virtual machine, and so has the id of the original process.
-    pub continued_boot_id: Option<ProcessLife>,
+    pub continued_boot_id: Option<BootId>,
     /// The node's connections to clients, operators and other nodes.
     pub sockets: Sockets,
     /// The virtual time until which the process is suspended. Its inputs wait until then.

@@ -14,7 +14,7 @@
 use crate::network::ConnectionNumber;
 use crate::node::input::{Input, OwnedFrame};
 use margay_engine::shard::{ConnectionId, PeerAddress, PeerId};
-use margay_types::{ClusterId, Incarnation, ProcessLife, ShardId};
+use margay_types::{BootId, ClusterId, Incarnation, ShardId};
 use margay_wire::hello::HELLO_BYTES;
 use margay_wire::{Code, Hello, HelloKind, Splitter};
 use std::collections::BTreeMap;
@@ -28,7 +28,7 @@ pub struct LocalIdentity {
     /// The identity of the node's data directory.
     pub incarnation: Incarnation,
     /// The identity of the node's current process.
-    pub boot_id: ProcessLife,
+    pub boot_id: BootId,
     /// For each local shard, the peers that it wants to be connected to. The length is the node's number of shards.
     pub wanted: Vec<Rc<[PeerAddress]>>,
 }
@@ -37,7 +37,7 @@ impl LocalIdentity {
     fn hello(&self, kind: HelloKind, shard: ShardId) -> Hello {
         Hello {
             sender: self.incarnation,
-            life: self.boot_id,
+            boot_id: self.boot_id,
             from_shard: shard,
             shard_count: u16::try_from(self.wanted.len()).expect("a node has few shards"),
             ..Hello::of_client(kind, self.cluster)
@@ -51,7 +51,7 @@ impl LocalIdentity {
 }
 
 /// A callback that asks a local shard whether the process with the given boot id may connect as the given peer.
-pub type AdmitPeer<'a> = &'a mut dyn FnMut(ShardId, PeerId, ProcessLife) -> bool;
+pub type AdmitPeer<'a> = &'a mut dyn FnMut(ShardId, PeerId, BootId) -> bool;
 
 /// What the node knows about the other end of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -209,7 +209,7 @@ impl Sockets {
         let Some(socket) = self.sockets.get_mut(&connection) else {
             return effects;
         };
-        for frame in socket.splitter.split_any(rest) {
+        for frame in socket.splitter.split(rest) {
             let Ok(frame) = frame else {
                 effects.close.push(connection);
                 break;
@@ -303,7 +303,7 @@ impl Sockets {
             effects.close.push(old);
             effects.inputs.push((shard, Input::PeerDown(peer)));
         }
-        let up = Input::PeerUp(peer, hello.life);
+        let up = Input::PeerUp(peer, hello.boot_id);
         effects.inputs.push((shard, up));
     }
 }
@@ -330,7 +330,7 @@ fn validate_hello(
     };
     // A *twin* is a process that may be running on a copy of a node's disk. The code `TooManyConnections` refuses it
     // without starting an introduction.
-    let is_twin = peer.is_some_and(|peer| !admits(shard, peer, hello.life));
+    let is_twin = peer.is_some_and(|peer| !admits(shard, peer, hello.boot_id));
     if is_twin {
         Err(Code::TooManyConnections)
     } else {

@@ -17,7 +17,7 @@ use crate::users::session_status;
 use crate::users::workload::{
     ClientSession, MachineKind, PendingCommand, WorkloadOptions, draw_command, unknown_command,
 };
-use margay_client::connection::ConnectionId;
+use margay_client::ConnectionId;
 use margay_client::{Options, Protocol, ReadFrom, SessionKey, Strategy};
 use margay_types::{ClientId, GroupId, Index, Random, SequenceNumber, SessionId};
 use std::collections::BTreeMap;

@@ -2,7 +2,8 @@ use super::*;
 use crate::client::{Answer, response};
 use crate::frame::FrameKind;
 use crate::splitter::Splitter;
-use margay_types::{ClusterId, GroupId, Incarnation, Index, NodeId, ProcessLife, ShardId, Term};
+use core::assert_matches;
+use margay_types::{BootId, ClusterId, GroupId, Incarnation, Index, NodeId, ShardId, Term};
 use proptest::prelude::*;
 use system::{Creation, CreationList, CreationMember, SystemQuery};
 
@@ -83,10 +84,10 @@ fn what_does_not_fit_in_a_frame_is_refused_and_leaves_nothing() {
     let asked = Bootstrap {
         genesis: vec![0; FRAME_BYTES_MAX],
     };
-    assert!(matches!(
+    assert_matches!(
         write_request(&mut out, 1, &asked),
         Err(WireError::TooLong { .. })
-    ));
+    );
     assert_eq!(out, [1, 2, 3]);
 }
 
@@ -136,7 +137,7 @@ fn encodings_stay_what_they_are() {
     let info = NodeInfo {
         version: "0.1.0".to_owned(),
         incarnation: Incarnation::new([7; 16]),
-        life: ProcessLife::new(1),
+        boot_id: BootId::new(1),
         formation: Formation::Blank,
         address: "a:1".to_owned(),
         shards: 2,

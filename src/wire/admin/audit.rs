@@ -5,8 +5,8 @@
 
 use super::encoding::encode;
 use super::system::{SystemCommand, SystemQuery};
-use crate::frame::{AnyKind, FrameWriter};
-use margay_types::{NodeId, OperationId, ProcessLife};
+use crate::frame::{FrameKind, FrameWriter};
+use margay_types::{BootId, NodeId, OperationId};
 use serde::{Deserialize, Serialize};
 
 /// The maximum length in bytes of each text in an audit record. Longer texts are truncated.
@@ -23,7 +23,7 @@ pub struct AuditRecord {
     pub node: NodeId,
     /// The id by which a record that was sent twice is detected. It consists of the random id of the node's process
     /// (its boot id), and the record's sequence number within that process.
-    pub id: (ProcessLife, u64),
+    pub id: (BootId, u64),
     /// The time at which the request arrived, by the node's clock, in milliseconds since 1970.
     pub time_ms: u64,
     /// The name in the operator's certificate; `None` without TLS.
@@ -62,7 +62,7 @@ impl AuditAppend {
     #[must_use]
     pub fn frame(&self) -> Vec<u8> {
         let mut out = Vec::new();
-        let mut frame = FrameWriter::begin(&mut out, AnyKind::PeerAudit, 0);
+        let mut frame = FrameWriter::begin(&mut out, FrameKind::PeerAudit, 0);
         match encode(frame.body(), self) {
             Ok(()) => frame.finish(),
             Err(_) => frame.abandon(),
@@ -101,7 +101,7 @@ impl SystemQuery for AuditRequest {
 #[non_exhaustive]
 pub struct AuditStored {
     /// The boot id of the process: the random id that it chose when it started.
-    pub life: ProcessLife,
+    pub boot_id: BootId,
 }
 
 impl SystemQuery for AuditStored {

@@ -104,7 +104,7 @@ pub enum BackupAnswer {
 #[non_exhaustive]
 pub struct KeyspaceRestore {
     /// The keyspace to create, with the machine version and the options from the backup.
-    pub asked: KeyspaceCreate,
+    pub request: KeyspaceCreate,
     /// How the keys are spread over the groups. `None` if all keys are in the first group.
     pub spread: Option<Spread>,
     /// The lowest era that the new groups may use.
@@ -308,9 +308,9 @@ impl KeyspaceRestore {
 
     /// Returns a request to create a keyspace for `states`, with all keys in its first group.
     #[must_use]
-    pub const fn new(asked: KeyspaceCreate, era: u32, states: Vec<Option<u128>>) -> Self {
+    pub const fn new(request: KeyspaceCreate, era: u32, states: Vec<Option<u128>>) -> Self {
         Self {
-            asked,
+            request,
             spread: None,
             era,
             states,

@@ -14,7 +14,7 @@
 //!
 //! `recovery.rs` defines the older protocol, which has the same steps but no ballots.
 
-use super::recovery::{LogEnd, RecoverStep, Remains, ReplicaRecovered};
+use super::recovery::{LogEnd, RecoverStep, ReplicaRecovered, ReplicaState};
 use super::system::{SystemCommand, SystemQuery};
 use margay_raft::Lineage;
 use margay_types::{Ballot, ClusterId, GroupId, History, Index, OperationId, Stamp};
@@ -121,7 +121,7 @@ pub enum RecoveryAnswer {
 pub struct Survivor {
     /// The basic facts about the replica, such as the end of its log. The older protocol without ballots reports only
     /// these.
-    pub remains: Remains,
+    pub remains: ReplicaState,
     /// The group's stamp, which distinguishes groups with the same id. `None` if it is not known.
     pub stamp: Option<Stamp>,
     /// The replica's history (the list of the group's forced recoveries), as far as the replica knows it.
@@ -150,8 +150,8 @@ pub struct Survivor {
 }
 
 impl Survivor {
-    /// The text in the `reason` of [`Remains`] if the replica still waits for its initial state from a backup. A text
-    /// is used because a new field would break older decoders.
+    /// The text in the `reason` of [`ReplicaState`] if the replica still waits for its initial state from a backup. A
+    /// text is used because a new field would break older decoders.
     pub const NO_FIRST_STATE: &str = "waits for `margay restore`";
 
     /// Returns whether the replica still waits for its initial state from a backup. Such a replica cannot become the
@@ -174,9 +174,9 @@ impl Survivor {
     }
 }
 
-impl From<Remains> for Survivor {
+impl From<ReplicaState> for Survivor {
     /// Converts an answer of the older protocol. The fields that it does not report get default values.
-    fn from(remains: Remains) -> Self {
+    fn from(remains: ReplicaState) -> Self {
         Self {
             stamp: None,
             history: History::FIRST,

@@ -65,7 +65,7 @@ pub enum Replacement {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ReplaceStep {
     /// Step 1: the new replica is being created, and does not answer the leader yet.
-    Birth,
+    Creating,
     /// Step 2: the new replica is catching up with the group's log.
     Filling,
     /// Step 3: the new replica has caught up, and the group is making it a voter in place of the old replica.

@@ -94,9 +94,9 @@ pub use node_table::{
 };
 pub use options::{GroupOptions, OptionsAnswer, OptionsChange, OptionsRequest};
 pub use quorums::{JointVoters, QuorumsReport, QuorumsRequest};
-pub use recovery::{LogEnd, RecoverStep, Remains, RemainsState, ReplicaRecover, ReplicaRecovered};
-#[cfg(test)]
-pub use requests::Example;
+pub use recovery::{
+    LogEnd, RecoverStep, ReplicaCondition, ReplicaRecover, ReplicaRecovered, ReplicaState,
+};
 pub use requests::{OperatorRequest, Request};
 pub use services::{Objector, ServiceState, ServiceStateRequest, Services, ServicesRequest};
 pub use sessions::{SessionExpire, SessionListRequest, SessionPage, SessionRow};
@@ -129,7 +129,7 @@ pub fn write_request<R: Request>(
     number: u64,
     request: &R,
 ) -> Result<(), WireError> {
-    let mut frame = FrameWriter::begin(out, R::ANY_KIND, number);
+    let mut frame = FrameWriter::begin(out, R::KIND, number);
     match encode(frame.body(), request).and_then(|()| check_fits_in_frame(frame.body_bytes())) {
         Ok(()) => frame.finish(),
         Err(error) => {

@@ -8,7 +8,7 @@
 //! 2. The command sends `MovesConfirm` to the nodes. The process at the new address stores the count in its directory.
 //! 3. The other nodes store the count too. They refuse connections from a copy that presents a lower count.
 
-use margay_types::{Incarnation, ProcessLife};
+use margay_types::{BootId, Incarnation};
 use serde::{Deserialize, Serialize};
 
 /// Records that a process has answered at the new address of a moved node.
@@ -19,7 +19,7 @@ pub struct ConfirmedMove {
     pub incarnation: Incarnation,
     /// The boot id (the random id of one process run) of the process that answered. Only that process stores the count
     /// as its own. Other copies of the directory keep their lower count.
-    pub life: ProcessLife,
+    pub boot_id: BootId,
     /// The number of moves in the node's row of the node table.
     pub count: u32,
 }
@@ -27,10 +27,10 @@ pub struct ConfirmedMove {
 impl ConfirmedMove {
     /// Creates a confirmed move from its fields.
     #[must_use]
-    pub const fn new(incarnation: Incarnation, life: ProcessLife, count: u32) -> Self {
+    pub const fn new(incarnation: Incarnation, boot_id: BootId, count: u32) -> Self {
         Self {
             incarnation,
-            life,
+            boot_id,
             count,
         }
     }

@@ -3,7 +3,7 @@
 //! A *blank* node belongs to no cluster yet. A bootstrap sends each blank node the same *genesis*: the initial
 //! configuration, with the cluster's name and its first nodes.
 
-use margay_types::{ClusterId, Incarnation, NodeId, ProcessLife};
+use margay_types::{BootId, ClusterId, Incarnation, NodeId};
 use serde::{Deserialize, Serialize};
 
 /// Asks a node for its identity. Any node answers, even if it belongs to no cluster yet.
@@ -34,7 +34,7 @@ pub struct NodeInfo {
     /// The id of the node's data directory.
     pub incarnation: Incarnation,
     /// The boot id of the node's process: a random number that is new after each start.
-    pub life: ProcessLife,
+    pub boot_id: BootId,
     /// Whether the node belongs to a cluster, and to which.
     pub formation: Formation,
     /// The `host:port` on which the node listens.

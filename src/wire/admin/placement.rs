@@ -15,7 +15,7 @@ use super::changes::{Cause, Members};
 use super::keyspace::KeyspaceCreated;
 use super::node_table::NodeRow;
 use super::slots::SpreadCreated;
-use super::system::{KeyspaceFound, SystemCommand, SystemQuery};
+use super::system::{CreateWithSettings, SystemCommand, SystemQuery};
 use margay_types::{
     Ballot, GroupId, History, Index, NodeId, OperationId, ReplicaNumber, Revision, Stamp,
 };
@@ -128,7 +128,7 @@ pub struct Placement {
 pub struct KeyspacePlace {
     /// The description of the keyspace to create ("found"): the operator's request, and the initial settings of the
     /// groups.
-    pub found: KeyspaceFound,
+    pub found: CreateWithSettings,
     /// The ballot of the last forced recovery of group 0.
     pub ballot: Ballot,
     /// The number of voters that each group should have.
@@ -141,7 +141,7 @@ impl KeyspacePlace {
     /// Creates a command whose `members` are empty. Until the caller fills them in, the command creates nothing, and
     /// can only return an existing keyspace.
     #[must_use]
-    pub const fn new(found: KeyspaceFound, ballot: Ballot) -> Self {
+    pub const fn new(found: CreateWithSettings, ballot: Ballot) -> Self {
         Self {
             found,
             ballot,

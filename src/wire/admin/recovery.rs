@@ -58,7 +58,7 @@ pub struct LogEnd {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ReplicaRecovered {
     /// The description of the node's replica.
-    Found(Remains),
+    Found(ReplicaState),
     /// The node has no replica of the group. A replica does not count if group 0 (the metadata group) does not know its
     /// group.
     NoReplica,
@@ -67,7 +67,7 @@ pub enum ReplicaRecovered {
     /// The step was refused, because the group has a leader. Nothing was changed.
     Led,
     /// The replica's log no longer ends at the entry that the operator has seen. Nothing was changed.
-    Changed(Remains),
+    Changed(ReplicaState),
     /// The replica has lost too much data for the group to continue with it.
     TooDamaged,
     /// The group cannot continue with this replica, for one of two reasons:
@@ -82,13 +82,13 @@ pub enum ReplicaRecovered {
 
 /// The description of a node's replica, for a forced recovery: how much of the group's data remains in it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Remains {
+pub struct ReplicaState {
     /// The node that has the replica.
     pub node: NodeId,
     /// The number of the replica, if it is known.
     pub replica: Option<ReplicaNumber>,
     /// Whether the replica is intact.
-    pub state: RemainsState,
+    pub state: ReplicaCondition,
     /// The end of the log, as far as it can be read without a gap.
     pub last: LogEnd,
     /// The index of the last entry that is known to be committed.
@@ -108,7 +108,7 @@ pub struct Remains {
 
 /// The condition of a replica, which determines whether its group can rely on it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum RemainsState {
+pub enum ReplicaCondition {
     /// The replica is intact: it has all votes and entries that it has acknowledged.
     Whole,
     /// The replica may have forgotten a vote or an acknowledged entry, and therefore counts towards no quorum.

@@ -59,19 +59,15 @@ use super::types::{MachineTypes, TypesRequest};
 use super::upgrade::{Upgrade, UpgradeRequest};
 use super::usage::{UsageReport, UsageRequest};
 use crate::error::WireError;
-use crate::frame::{AnyFrame, AnyKind, FrameKind};
+use crate::frame::{Frame, FrameKind};
 use margay_types::{Ballot, GroupId};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 /// An operator's request, with the kind of its frame and the type of its answer.
 pub trait Request: Serialize + DeserializeOwned {
-    /// The kind of frame that carries the request, as a `FrameKind`. That enum never gets new variants, so newer kinds
-    /// are only in `AnyKind`. For a request of such a kind, using this constant is a compile error: use `ANY_KIND`
-    /// instead.
+    /// The kind of frame that carries the request.
     const KIND: FrameKind;
-    /// The kind of frame that carries the request. Unlike `KIND`, this constant works for all requests.
-    const ANY_KIND: AnyKind = Self::KIND.any();
     /// The type of the answer.
     type Answer: Serialize + DeserializeOwned;
 }
@@ -98,13 +94,10 @@ macro_rules! group_of {
 /// Implements `Request` for each row of the table below, and defines `OperatorRequest` with a variant for each row.
 macro_rules! requests {
     ($(
-        $(#[cfg($only:meta)])?
         $name:ident($request:ty) = $kind:ident -> $answer:ty, for $scope:ident;
     )*) => {
-        $($(#[cfg($only)])? impl Request for $request {
-            const KIND: FrameKind =
-                FrameKind::from_number(Self::ANY_KIND.number()).expect("use `ANY_KIND`");
-            const ANY_KIND: AnyKind = AnyKind::$kind;
+        $(impl Request for $request {
+            const KIND: FrameKind = FrameKind::$kind;
             type Answer = $answer;
         })*
 
@@ -117,7 +110,6 @@ macro_rules! requests {
             $(
                 #[doc = concat!("In a frame `", stringify!($kind), "`.")]
                 #[doc = concat!("The answer is `", stringify!($answer), "`.")]
-                $(#[cfg($only)])?
                 $name($request),
             )*
         }
@@ -127,12 +119,12 @@ macro_rules! requests {
             ///
             /// # Errors
             /// Fails if operators do not send this kind of frame, or if the body is not a valid request of that kind.
-            pub fn decode(frame: &AnyFrame<'_>) -> Result<Self, WireError> {
-                if frame.kind == AnyKind::Map {
+            pub fn decode(frame: &Frame<'_>) -> Result<Self, WireError> {
+                if frame.kind == FrameKind::Map {
                     return MapFields::read_request(frame.body).map(Self::Map);
                 }
                 let mut decoded = Err(frame.kind.unexpected());
-                $($(#[cfg($only)])? if frame.kind == AnyKind::$kind && decoded.is_err() {
+                $(if frame.kind == FrameKind::$kind && decoded.is_err() {
                     decoded = decode("operator request", frame.body).map(Self::$name);
                 })*
                 decoded
@@ -144,17 +136,17 @@ macro_rules! requests {
             pub const fn group(&self) -> GroupId {
                 match self {
                     Self::Map(_) => GroupId::SYSTEM,
-                    $($(#[cfg($only)])? Self::$name(_request) => group_of!($scope, _request),)*
+                    $(Self::$name(_request) => group_of!($scope, _request),)*
                 }
             }
 
             /// Returns whether all requests with this kind of frame are addressed to group 0, so that the frame can be
             /// routed without decoding its body.
             #[must_use]
-            pub fn is_for_cluster(kind: AnyKind) -> bool {
+            pub fn is_for_cluster(kind: FrameKind) -> bool {
                 let rows = [
-                    (AnyKind::Map, Scope::Cluster),
-                    $($(#[cfg($only)])? (AnyKind::$kind, Scope::$scope),)*
+                    (FrameKind::Map, Scope::Cluster),
+                    $((FrameKind::$kind, Scope::$scope),)*
                 ];
                 rows.contains(&(kind, Scope::Cluster)) && !rows.contains(&(kind, Scope::Group))
             }
@@ -219,8 +211,6 @@ requests! {
     ServiceState(ServiceStateRequest) = Diagnosis -> ServiceState, for Cluster;
     Background(BackgroundRequest) = Timing -> BackgroundReport, for Cluster;
     Load(LoadRequest) = Timing -> LoadReport, for Cluster;
-    #[cfg(test)]
-    Example(Example) = Example -> bool, for Group;
 }
 
 /// The table has no row for this request. A server decodes it as an [`OperatorRequest::Map`] that asks for no optional
@@ -235,13 +225,4 @@ impl Request for MapRequest {
 impl Request for SlotMapRequest {
     const KIND: FrameKind = FrameKind::Map;
     type Answer = SlotMap;
-}
-
-/// A dummy request for this crate's tests, which check that a request can be added to the protocol. Its fields are
-/// arbitrary.
-#[cfg(test)]
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, serde::Deserialize)]
-pub struct Example {
-    pub(crate) group: GroupId,
-    pub(crate) ballot: u64,
 }

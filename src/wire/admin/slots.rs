@@ -131,7 +131,7 @@ impl TryFrom<Vec<SlotRange>> for Slots {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyspaceCreateSpread {
     /// The keyspace to create.
-    pub asked: KeyspaceCreate,
+    pub request: KeyspaceCreate,
     /// How the slots are divided between the groups.
     pub spread: Spread,
 }

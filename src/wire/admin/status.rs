@@ -3,9 +3,7 @@
 //! log, connections and replicas.
 
 use super::node::Formation;
-use margay_types::{
-    GroupId, Incarnation, Index, NodeId, ProcessLife, ReplicaNumber, ShardId, Term,
-};
+use margay_types::{BootId, GroupId, Incarnation, Index, NodeId, ReplicaNumber, ShardId, Term};
 use serde::{Deserialize, Serialize};
 
 /// Asks a node for its status. The replicas are reported in pages, because a node may have many.
@@ -25,7 +23,7 @@ pub struct Status {
     /// The id of the node's data directory.
     pub incarnation: Incarnation,
     /// The id of this run of the node's process. Each start of the process gets a new id.
-    pub life: ProcessLife,
+    pub boot_id: BootId,
     /// Whether the node belongs to a cluster, and to which.
     pub formation: Formation,
     /// The `host:port` on which the node listens.

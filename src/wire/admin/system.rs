@@ -6,26 +6,26 @@
 //! Commands and queries are numbered separately. "Since" is the version of the machine that added the operation.
 //!
 //! ```text
-//!   id  command              since  output
-//!    1  KeyspaceCreate       1      KeyspaceCreated
-//!    2  NodeReport (unused)  -      ()
-//!    3  KeyspaceFound        2      KeyspaceCreated
-//!    4  MachinesRaise        2      ()
-//!    5  KeyspaceFoundSpread  3      SpreadCreated
-//!    6  KeyspaceDelete       4      KeyspaceDeleted
-//!    7  PlaceChange          4      ()
-//!    8  NodeChange           6      Result<(), NodeRefusal>
+//!   id  command                   since  output
+//!    1  KeyspaceCreate            1      KeyspaceCreated
+//!    2  NodeReport (unused)       -      ()
+//!    3  CreateWithSettings        2      KeyspaceCreated
+//!    4  MachinesRaise             2      ()
+//!    5  CreateSpreadWithSettings  3      SpreadCreated
+//!    6  KeyspaceDelete            4      KeyspaceDeleted
+//!    7  PlaceChange               4      ()
+//!    8  NodeChange                6      Result<(), NodeRefusal>
 //!
-//!   id  query                since  output
-//!    1  Creations            1      CreationList
-//!    2  Directory            1      DirectoryAnswer
-//!    4  BirthSettings        2      Option<Vec<u8>>
-//!    5  MachineVersions      2      Vec<(String, u32)>
-//!    6  SpreadKeyspaces      3      Vec<KeyspaceSlots>
-//!    7  CensusRequest        4      Option<Census>
-//!    8  Places               4      Vec<Placed>
-//!    9  NodeRows             6      (Index, Vec<NodeRow>)
-//!   10  NodeChangeCheck      6      Result<Vec<NodeRow>, NodeRefusal>
+//!   id  query                     since  output
+//!    1  Creations                 1      CreationList
+//!    2  Directory                 1      DirectoryAnswer
+//!    4  InitialSettings           2      Option<Vec<u8>>
+//!    5  MachineVersions           2      Vec<(String, u32)>
+//!    6  SpreadKeyspaces           3      Vec<KeyspaceSlots>
+//!    7  CensusRequest             4      Option<Census>
+//!    8  Places                    4      Vec<NodeReplacement>
+//!    9  NodeRows                  6      (Index, Vec<NodeRow>)
+//!   10  NodeChangeCheck           6      Result<Vec<NodeRow>, NodeRefusal>
 //! ```
 //!
 //! Query 3 is `KeyspaceListRequest`. Operations with ids above 10 are defined in other modules:
@@ -92,24 +92,24 @@ impl SystemCommand for NodeReport {
 
 /// A command that creates ("founds") a keyspace, and records all settings with which its groups start.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct KeyspaceFound {
+pub struct CreateWithSettings {
     /// The request of the user.
-    pub asked: KeyspaceCreate,
+    pub request: KeyspaceCreate,
     /// The settings of the groups, encoded by the leader of group 0. They include the state machine's version, its
     /// options (with defaults filled in), its limits, and the sizes of its outputs.
     pub settings: Vec<u8>,
 }
 
-impl SystemCommand for KeyspaceFound {
+impl SystemCommand for CreateWithSettings {
     const OPERATION: OperationId = OperationId::new(3);
     type Output = KeyspaceCreated;
 }
 
-/// Like [`KeyspaceFound`], but spreads the keys evenly over the groups.
+/// Like [`CreateWithSettings`], but spreads the keys evenly over the groups.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct KeyspaceFoundSpread(pub KeyspaceFound);
+pub struct CreateSpreadWithSettings(pub CreateWithSettings);
 
-impl SystemCommand for KeyspaceFoundSpread {
+impl SystemCommand for CreateSpreadWithSettings {
     const OPERATION: OperationId = OperationId::new(5);
     type Output = SpreadCreated;
 }
@@ -144,12 +144,12 @@ pub struct Places;
 
 impl SystemQuery for Places {
     const OPERATION: OperationId = OperationId::new(8);
-    type Output = Vec<Placed>;
+    type Output = Vec<NodeReplacement>;
 }
 
 /// A node whose data directory was added after the cluster was formed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Placed {
+pub struct NodeReplacement {
     /// The node with its current data directory.
     pub node: MapNode,
     /// The index of the entry that added the directory.
@@ -198,12 +198,12 @@ impl SystemCommand for MachinesRaise {
 /// A query for the settings with which the groups of a keyspace were created. The output is `None` if there is no such
 /// keyspace, or if it was created before version 2 of group 0's machine.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct BirthSettings {
+pub struct InitialSettings {
     /// The name of the keyspace.
     pub keyspace: String,
 }
 
-impl SystemQuery for BirthSettings {
+impl SystemQuery for InitialSettings {
     const OPERATION: OperationId = OperationId::new(4);
     type Output = Option<Vec<u8>>;
 }

@@ -10,7 +10,7 @@ use super::request::{
     loose_command, open_with_overflow, query,
 };
 use crate::error::WireError;
-use crate::frame::{AnyFrame, AnyKind};
+use crate::frame::{Frame, FrameKind};
 use margay_types::{GroupId, Overflow};
 
 /// A decoded request from a client. It borrows its payload from the frame.
@@ -63,26 +63,26 @@ impl<'a> ClientRequest<'a> {
         clippy::wildcard_enum_match_arm,
         reason = "`each_kind_has_the_decoder_of_its_sender` finds a forgotten kind"
     )]
-    pub fn decode(frame: &AnyFrame<'a>) -> Result<Self, WireError> {
+    pub fn decode(frame: &Frame<'a>) -> Result<Self, WireError> {
         let body = frame.body;
         match frame.kind {
-            AnyKind::Open => {
+            FrameKind::Open => {
                 open_with_overflow(body).map(|(open, policy)| Self::Open(open, policy))
             }
-            AnyKind::Attach => attach(body).map(Self::Attach),
-            AnyKind::Command => command(body).map(Self::Command),
-            AnyKind::LooseCommand => loose_command(body).map(Self::LooseCommand),
-            AnyKind::Query => query(body).map(Self::Query),
-            AnyKind::Listen => listen(body).map(Self::Listen),
-            AnyKind::KeepAlive => Ok(Self::KeepAlive(body)),
-            AnyKind::Close => close(body).map(Self::Close),
-            AnyKind::Renew => Renew::read(body).map(Self::Renew),
-            AnyKind::ReaderAttach => attach(body).map(Self::ReaderAttach),
-            AnyKind::ReaderListen => listen(body).map(Self::ReaderListen),
-            AnyKind::Receipt => Receipt::read(body).map(Self::Receipt),
-            AnyKind::RecentQuery => RecentQuery::read(body).map(Self::RecentQuery),
-            AnyKind::Identify => Identify::read(body).map(Self::Identify),
-            AnyKind::LaterQuery => LaterQuery::read(body).map(Self::LaterQuery),
+            FrameKind::Attach => attach(body).map(Self::Attach),
+            FrameKind::Command => command(body).map(Self::Command),
+            FrameKind::LooseCommand => loose_command(body).map(Self::LooseCommand),
+            FrameKind::Query => query(body).map(Self::Query),
+            FrameKind::Listen => listen(body).map(Self::Listen),
+            FrameKind::KeepAlive => Ok(Self::KeepAlive(body)),
+            FrameKind::Close => close(body).map(Self::Close),
+            FrameKind::Renew => Renew::read(body).map(Self::Renew),
+            FrameKind::ReaderAttach => attach(body).map(Self::ReaderAttach),
+            FrameKind::ReaderListen => listen(body).map(Self::ReaderListen),
+            FrameKind::Receipt => Receipt::read(body).map(Self::Receipt),
+            FrameKind::RecentQuery => RecentQuery::read(body).map(Self::RecentQuery),
+            FrameKind::Identify => Identify::read(body).map(Self::Identify),
+            FrameKind::LaterQuery => LaterQuery::read(body).map(Self::LaterQuery),
             other => Err(other.unexpected()),
         }
     }

@@ -15,7 +15,7 @@
 
 use super::request::Attachment;
 use crate::error::WireError;
-use crate::frame::{AnyKind, FrameKind, FrameWriter};
+use crate::frame::{FrameKind, FrameWriter};
 use crate::layout;
 use margay_types::Index;
 use zerocopy::little_endian::{U32, U64};
@@ -105,15 +105,15 @@ struct ListenLayout {
 impl Listen {
     /// Appends this request to `out` as a `Listen` frame, which only the leader accepts.
     pub fn write(&self, out: &mut Vec<u8>, request: u64) {
-        self.write_as(AnyKind::Listen, out, request);
+        self.write_as(FrameKind::Listen, out, request);
     }
 
     /// Appends this request to `out` as a `ReaderListen` frame, which followers accept too.
     pub fn write_as_reader(&self, out: &mut Vec<u8>, request: u64) {
-        self.write_as(AnyKind::ReaderListen, out, request);
+        self.write_as(FrameKind::ReaderListen, out, request);
     }
 
-    fn write_as(&self, kind: AnyKind, out: &mut Vec<u8>, request: u64) {
+    fn write_as(&self, kind: FrameKind, out: &mut Vec<u8>, request: u64) {
         let mut frame = FrameWriter::begin(out, kind, request);
         let layout = ListenLayout {
             attachment: U32::new(self.attachment.0),

@@ -37,7 +37,7 @@ pub use request::{
 };
 pub use response::{
     Answer, Attached, Detached, OUTPUT_BYTES_MAX, Response, ResponseHead, ResponseWriter, attached,
-    detached, exact_code, is_unreceived, response, write_attached, write_code, write_detached,
-    write_done, write_refusal, write_unreceived,
+    detached, is_unreceived, response, write_attached, write_detached, write_done, write_refusal,
+    write_unreceived,
 };
 pub use token::{MalformedToken, Position, Token};

@@ -21,7 +21,7 @@
 use super::event::Listen;
 use super::request::{Attachment, Query, query};
 use crate::error::WireError;
-use crate::frame::{AnyKind, FrameWriter};
+use crate::frame::{FrameKind, FrameWriter};
 use crate::layout::{check_zeros, read_flag, take, view_exact};
 use margay_types::{GroupId, Index, NodeId, Stamp};
 use zerocopy::little_endian::{U16, U32, U64};
@@ -143,7 +143,7 @@ struct IdentityLayout {
     zero: U32,
 }
 
-fn write(out: &mut Vec<u8>, kind: AnyKind, request: u64, body: &[u8]) {
+fn write(out: &mut Vec<u8>, kind: FrameKind, request: u64, body: &[u8]) {
     let mut frame = FrameWriter::begin(out, kind, request);
     frame.body().extend_from_slice(body);
     frame.finish();
@@ -166,7 +166,7 @@ impl Renew {
             is_urgent: self.is_urgent.into(),
             zero: [0; 3],
         };
-        write(out, AnyKind::Renew, request, layout.as_bytes());
+        write(out, FrameKind::Renew, request, layout.as_bytes());
     }
 
     pub(super) fn read(body: &[u8]) -> Result<Self, WireError> {
@@ -194,7 +194,7 @@ impl Receipt {
             node: U16::new(self.node.number()),
             zero: [0; 6],
         };
-        write(out, AnyKind::Receipt, request, layout.as_bytes());
+        write(out, FrameKind::Receipt, request, layout.as_bytes());
     }
 
     pub(super) fn read(body: &[u8]) -> Result<Self, WireError> {
@@ -219,7 +219,7 @@ impl<'a> RecentQuery<'a> {
 
     /// Appends this query to `out` as a frame with the request number `request`.
     pub fn write(&self, out: &mut Vec<u8>, request: u64) {
-        let mut frame = FrameWriter::begin(out, AnyKind::RecentQuery, request);
+        let mut frame = FrameWriter::begin(out, FrameKind::RecentQuery, request);
         let head = [U32::new(self.age_ms_max), U32::ZERO];
         frame.body().extend_from_slice(head.as_bytes());
         self.query.write_body(frame.body());
@@ -242,7 +242,7 @@ impl<'a> LaterQuery<'a> {
 
     /// Appends this query to `out` as a frame with the request number `request`.
     pub fn write(&self, out: &mut Vec<u8>, request: u64) {
-        let mut frame = FrameWriter::begin(out, AnyKind::LaterQuery, request);
+        let mut frame = FrameWriter::begin(out, FrameKind::LaterQuery, request);
         frame
             .body()
             .extend_from_slice(U64::new(self.after.number()).as_bytes());
@@ -270,7 +270,7 @@ impl Identify {
             zero: U32::ZERO,
             index: U64::new(self.index.number()),
         };
-        write(out, AnyKind::Identify, request, layout.as_bytes());
+        write(out, FrameKind::Identify, request, layout.as_bytes());
     }
 
     pub(super) fn read(body: &[u8]) -> Result<Self, WireError> {
@@ -361,7 +361,7 @@ mod tests {
             ClientRequest::ReaderListen(listen),
         ];
         let mut wanted = wanted.into_iter();
-        for frame in Splitter::default().split_any(&out) {
+        for frame in Splitter::default().split(&out) {
             let mut frame = frame.unwrap();
             assert_eq!(ClientRequest::decode(&frame).ok(), wanted.next());
             frame.body = &frame.body[..frame.body.len() - 1];

@@ -22,7 +22,7 @@
 //! ```
 
 use crate::error::WireError;
-use crate::frame::{AnyKind, FRAME_BYTES_MAX, FrameKind, FrameWriter, HEADER_BYTES};
+use crate::frame::{FRAME_BYTES_MAX, FrameKind, FrameWriter, HEADER_BYTES};
 use crate::layout::{check_zeros, end, take, view_exact};
 use margay_types::Overflow;
 use margay_types::{ClientId, GroupId, Index, OperationId, SequenceNumber, SessionId};
@@ -96,7 +96,9 @@ pub struct LooseCommand<'a> {
 }
 
 /// The consistency level of a query.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, num_enum::TryFromPrimitive,
+)]
 #[repr(u8)]
 pub enum QueryLevel {
     /// The query sees a state that is at least as new as every result that the session has seen.
@@ -118,16 +120,10 @@ pub enum QueryLevel {
 
 impl QueryLevel {
     fn from_number(number: u8) -> Result<Self, WireError> {
-        match number {
-            0 => Ok(Self::Causal),
-            1 => Ok(Self::Sequential),
-            2 => Ok(Self::BoundedLinearizable),
-            3 => Ok(Self::Linearizable),
-            _ => Err(WireError::BadNumber {
-                what: "query level",
-                number: u64::from(number),
-            }),
-        }
+        Self::try_from(number).map_err(|_| WireError::BadNumber {
+            what: "query level",
+            number: number.into(),
+        })
     }
 }
 
@@ -260,16 +256,16 @@ impl Open {
 impl Attach {
     /// Appends this request to `out` as an `Attach` frame, which only the leader accepts.
     pub fn write(&self, out: &mut Vec<u8>, request: u64) {
-        self.write_as(AnyKind::Attach, out, request);
+        self.write_as(FrameKind::Attach, out, request);
     }
 
     /// Appends this request to `out` as a `ReaderAttach` frame, which binds the session for queries and events.
     /// Followers accept it too.
     pub fn write_as_reader(&self, out: &mut Vec<u8>, request: u64) {
-        self.write_as(AnyKind::ReaderAttach, out, request);
+        self.write_as(FrameKind::ReaderAttach, out, request);
     }
 
-    fn write_as(&self, kind: AnyKind, out: &mut Vec<u8>, request: u64) {
+    fn write_as(&self, kind: FrameKind, out: &mut Vec<u8>, request: u64) {
         let layout = AttachLayout {
             client: self.client.bytes(),
             session: U64::new(self.session.number()),
@@ -344,7 +340,7 @@ impl Close {
     }
 }
 
-fn write(out: &mut Vec<u8>, kind: impl Into<AnyKind>, request: u64, parts: [&[u8]; 2]) {
+fn write(out: &mut Vec<u8>, kind: FrameKind, request: u64, parts: [&[u8]; 2]) {
     let mut frame = FrameWriter::begin(out, kind, request);
     for part in parts {
         frame.body().extend_from_slice(part);

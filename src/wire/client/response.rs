@@ -19,7 +19,7 @@
 //! `Detached` for each session that was not refreshed.
 
 use super::request::Attachment;
-use crate::code::{AnyCode, Code};
+use crate::code::Code;
 use crate::error::WireError;
 use crate::frame::{FRAME_BYTES_MAX, FrameKind, FrameWriter, HEADER_BYTES};
 use crate::layout::{check_zeros, take, view_exact};
@@ -135,7 +135,7 @@ pub const OUTPUT_BYTES_MAX: usize = FRAME_BYTES_MAX - HEADER_BYTES - size_of::<H
 const EVENTS_UNRECEIVED: U16 = U16::new(0x8000);
 
 impl HeadLayout {
-    fn new(code: AnyCode, head: ResponseHead) -> Self {
+    fn new(code: Code, head: ResponseHead) -> Self {
         Self {
             code: U16::new(code.number()),
             flag: U16::ZERO,
@@ -156,7 +156,7 @@ impl<'a> ResponseWriter<'a> {
         let mut frame = FrameWriter::begin(out, FrameKind::Response, request);
         frame
             .body()
-            .extend_from_slice(HeadLayout::new(AnyCode::Done, head).as_bytes());
+            .extend_from_slice(HeadLayout::new(Code::Done, head).as_bytes());
         Self(frame)
     }
 
@@ -195,7 +195,7 @@ pub fn write_unreceived(out: &mut Vec<u8>, request: u64, head: ResponseHead, out
     let mut frame = FrameWriter::begin(out, FrameKind::Response, request);
     let head = HeadLayout {
         flag: EVENTS_UNRECEIVED,
-        ..HeadLayout::new(AnyCode::Done, head)
+        ..HeadLayout::new(Code::Done, head)
     };
     frame.body().extend_from_slice(head.as_bytes());
     frame.body().extend_from_slice(output);
@@ -214,38 +214,10 @@ pub fn is_unreceived(body: &[u8]) -> bool {
 pub fn write_refusal(out: &mut Vec<u8>, request: u64, head: ResponseHead, refusal: &Refusal) {
     let term = refusal.leader_hint().map_or(head.term, |(_, term)| term);
     let mut frame = FrameWriter::begin(out, FrameKind::Response, request);
-    let head = HeadLayout::new(refusal.code().any(), ResponseHead { term, ..head });
+    let head = HeadLayout::new(refusal.code(), ResponseHead { term, ..head });
     frame.body().extend_from_slice(head.as_bytes());
     refusal.write_detail(frame.body());
     frame.finish();
-}
-
-/// Appends a refusal whose code has no [`Refusal`] variant. `Refusal` and `Code` cannot get new variants, so newer
-/// codes exist only in `AnyCode`. The decoder [`response`] ignores the `detail` of such a refusal.
-pub fn write_code(
-    out: &mut Vec<u8>,
-    request: u64,
-    head: ResponseHead,
-    code: AnyCode,
-    detail: &[u8],
-) {
-    let mut frame = FrameWriter::begin(out, FrameKind::Response, request);
-    frame
-        .body()
-        .extend_from_slice(HeadLayout::new(code, head).as_bytes());
-    frame.body().extend_from_slice(detail);
-    frame.finish();
-}
-
-/// Returns the exact code in the body of a response, and the bytes after the head. Returns `None` if the body is too
-/// short, or if this version does not know the code.
-///
-/// Use this for codes that exist only in `AnyCode`. The decoder [`response`] replaces such a code with a fallback
-/// [`Refusal`], which it chooses by the range of the code's number.
-#[must_use]
-pub fn exact_code(body: &[u8]) -> Option<(AnyCode, &[u8])> {
-    let (head, detail) = take::<HeadLayout>("response", body).ok()?;
-    Some((AnyCode::from_number(head.code.get())?, detail))
 }
 
 /// Appends the response to a successful `Open` or `Attach` request to `out`.

@@ -4,12 +4,11 @@
 //! that applied the same entries must have the same chain, so a difference reveals a nondeterministic or faulty
 //! machine.
 //!
-//! A message is called a *word* (`ChainWord`), and its field `says` gives its type. Messages have a fixed size, and one
-//! frame may contain many of them:
+//! Messages have a fixed size, and one frame may contain many of them. `tag` is the type of a message:
 //!
 //! ```text
 //!   0       4      6    8       16               32      33        40
-//!   │ group │ from │ to │ index │ effect chain   │ says  │ zero    │
+//!   │ group │ from │ to │ index │ effect chain   │ tag   │ zero    │
 //!   │ u32   │ u16  │ u16│ u64   │ 16             │ u8    │ 7       │
 //! ```
 
@@ -23,7 +22,7 @@ use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 /// The type of a message about an effect chain, the running hash of a state machine's results.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
-pub enum ChainSays {
+pub enum ChainBody {
     /// Reports the sender's chain at the index.
     Mine = 1,
     /// Reports the majority's chain at the index. The receiver has a different chain, and must stop its state machine.
@@ -38,7 +37,7 @@ pub enum ChainSays {
 
 /// A message about an effect chain (the running hash of a state machine's results), between two replicas of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ChainWord {
+pub struct ChainMessage {
     /// The group, the sender and the receiver.
     pub envelope: Envelope,
     /// The index of the log entry at which the chains are compared.
@@ -46,7 +45,7 @@ pub struct ChainWord {
     /// The effect chain after that entry was applied.
     pub chain: [u8; 16],
     /// The type of the message.
-    pub says: ChainSays,
+    pub content: ChainBody,
 }
 
 #[derive(Clone, Copy, FromBytes, IntoBytes, Immutable, KnownLayout, Unaligned)]
@@ -55,21 +54,21 @@ struct Layout {
     envelope: EnvelopeLayout,
     index: U64,
     chain: [u8; 16],
-    says: u8,
+    tag: u8,
     zero: [u8; 7],
 }
 
 const _: () = assert!(size_of::<Layout>() == 40, "as drawn above");
 
 /// Appends a `PeerChains` frame with `messages` to `out`.
-pub fn write_chains(out: &mut Vec<u8>, messages: &[ChainWord]) {
+pub fn write_chains(out: &mut Vec<u8>, messages: &[ChainMessage]) {
     let mut frame = FrameWriter::begin(out, FrameKind::PeerChains, 0);
     for message in messages {
         let layout = Layout {
             envelope: message.envelope.into(),
             index: message.index.number().into(),
             chain: message.chain,
-            says: message.says as u8,
+            tag: message.content as u8,
             zero: [0; 7],
         };
         frame.body().extend_from_slice(layout.as_bytes());
@@ -81,23 +80,23 @@ pub fn write_chains(out: &mut Vec<u8>, messages: &[ChainWord]) {
 ///
 /// # Errors
 /// Fails if the length of the body is not a multiple of the size of a message.
-pub fn chains(body: &[u8]) -> Result<impl Iterator<Item = ChainWord>, WireError> {
+pub fn chains(body: &[u8]) -> Result<impl Iterator<Item = ChainMessage>, WireError> {
     let messages = <[Layout]>::ref_from_bytes(body).map_err(|_| WireError::BadBody {
-        what: "words about effect chains",
+        what: "messages about effect chains",
     })?;
     Ok(messages.iter().filter_map(|message| {
-        let says = match message.says {
-            1 => ChainSays::Mine,
-            2 => ChainSays::NotYours,
-            3 => ChainSays::WhatIsYours,
-            4 => ChainSays::Nobodys,
+        let content = match message.tag {
+            1 => ChainBody::Mine,
+            2 => ChainBody::NotYours,
+            3 => ChainBody::WhatIsYours,
+            4 => ChainBody::Nobodys,
             _ => return None,
         };
-        Some(ChainWord {
+        Some(ChainMessage {
             envelope: message.envelope.into(),
             index: Index::new(message.index.get()),
             chain: message.chain,
-            says,
+            content,
         })
     }))
 }
@@ -110,7 +109,7 @@ mod tests {
 
     #[test]
     fn chain_messages_round_trip() {
-        let message = |number: u16, says| ChainWord {
+        let message = |number: u16, content| ChainMessage {
             envelope: Envelope {
                 group: GroupId::new(7),
                 from: ReplicaNumber::new(number),
@@ -118,13 +117,13 @@ mod tests {
             },
             index: Index::new(4_096),
             chain: [9; 16],
-            says,
+            content,
         };
         let messages = [
-            message(1, ChainSays::Mine),
-            message(3, ChainSays::NotYours),
-            message(3, ChainSays::WhatIsYours),
-            message(4, ChainSays::Nobodys),
+            message(1, ChainBody::Mine),
+            message(3, ChainBody::NotYours),
+            message(3, ChainBody::WhatIsYours),
+            message(4, ChainBody::Nobodys),
         ];
         let mut bytes = Vec::new();
         write_chains(&mut bytes, &messages);
@@ -135,7 +134,7 @@ mod tests {
             .expect("a frame")
             .expect("whole");
         assert_eq!(frame.kind, FrameKind::PeerChains);
-        let read: Vec<ChainWord> = chains(frame.body).expect("words").collect();
+        let read: Vec<ChainMessage> = chains(frame.body).expect("words").collect();
         assert_eq!(read, messages);
         assert!(chains(&frame.body[1..]).is_err());
     }

@@ -4,9 +4,9 @@
 use super::append::append;
 use super::envelope::Envelope;
 use super::messages::{Messages, messages};
-use super::stream::{StreamWord, stream};
+use super::stream::{StreamMessage, stream};
 use crate::error::WireError;
-use crate::frame::{AnyFrame, AnyKind};
+use crate::frame::{Frame, FrameKind};
 use margay_raft::AppendEntries;
 use margay_types::GroupId;
 
@@ -14,7 +14,7 @@ use margay_types::GroupId;
 ///
 /// `Append` and `Stream` are decoded here, and `Messages` is decoded as it is iterated. The other variants contain the
 /// raw body, so that their handlers can decide what a malformed body means. For example, even a malformed shard
-/// heartbeat (the variant `Rest`) shows that its sender is alive.
+/// heartbeat (the variant `Quiescence`) shows that its sender is alive.
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum PeerFrame<'a> {
@@ -24,14 +24,14 @@ pub enum PeerFrame<'a> {
     /// a malformed one still take effect.
     Messages(Messages<'a>),
     /// One message in the transfer of a checkpoint (a snapshot).
-    Stream(StreamWord<'a>),
+    Stream(StreamMessage<'a>),
     /// Compares effect chains, the running hashes of the results of state machines.
     Chains(&'a [u8]),
     /// Reports whether the sending shard has free space for commands.
-    Room(&'a [u8]),
-    /// The sending shard's heartbeat. It also lists the groups that go to *rest* or wake up. A group at rest is idle,
-    /// and sends no heartbeats of its own.
-    Rest(&'a [u8]),
+    FreeSpace(&'a [u8]),
+    /// The sending shard's heartbeat. It also lists the groups that become quiescent or wake up. A quiescent group
+    /// is idle, and sends no heartbeats of its own.
+    Quiescence(&'a [u8]),
     /// Reports the *stamps* of the sender's groups. A stamp is a number that distinguishes groups with the same id.
     Stamps(&'a [u8]),
     /// Lists the forced recoveries of a group that the sender's replica knows of. In a forced recovery, an operator
@@ -39,8 +39,8 @@ pub enum PeerFrame<'a> {
     History(&'a [u8]),
     /// Asks the receiver to create a replica.
     Invitation(&'a [u8]),
-    /// Carries repair requests (*pleas*), which ask leaders to replace the sender's damaged replicas.
-    Pleas(&'a [u8]),
+    /// Carries repair requests, which ask leaders to replace the sender's damaged replicas.
+    RepairRequests(&'a [u8]),
     /// Lists the nodes whose data directories were replaced.
     Places(&'a [u8]),
     /// Shares the table of the cluster's nodes, or facts about the sending node.
@@ -69,30 +69,30 @@ impl<'a> PeerFrame<'a> {
         clippy::wildcard_enum_match_arm,
         reason = "`each_kind_has_the_decoder_of_its_sender` finds a forgotten kind"
     )]
-    pub fn decode(frame: &AnyFrame<'a>) -> Result<Self, WireError> {
+    pub fn decode(frame: &Frame<'a>) -> Result<Self, WireError> {
         let body = frame.body;
         Ok(match frame.kind {
-            AnyKind::PeerAppend => {
+            FrameKind::PeerAppend => {
                 let (envelope, entries, records) = append(body)?;
                 Self::Append(envelope, entries, records)
             }
-            AnyKind::PeerMessages => Self::Messages(messages(body)),
-            AnyKind::PeerStream => Self::Stream(stream(body)?),
-            AnyKind::PeerChains => Self::Chains(body),
-            AnyKind::PeerRoom => Self::Room(body),
-            AnyKind::PeerRest => Self::Rest(body),
-            AnyKind::PeerStamps => Self::Stamps(body),
-            AnyKind::PeerHistory => Self::History(body),
-            AnyKind::PeerInvitation => Self::Invitation(body),
-            AnyKind::PeerPleas => Self::Pleas(body),
-            AnyKind::PeerNodes => Self::Nodes(body),
-            AnyKind::PeerPlaces => Self::Places(body),
-            AnyKind::PeerSteps => Self::Steps(body),
-            AnyKind::PeerRemovals => Self::Removals(body),
-            AnyKind::PeerLineage => Self::Lineage(body),
-            AnyKind::PeerMissing => Self::Missing(body),
-            AnyKind::PeerKept => Self::Kept(body),
-            AnyKind::PeerAudit => Self::Audit(body),
+            FrameKind::PeerMessages => Self::Messages(messages(body)),
+            FrameKind::PeerStream => Self::Stream(stream(body)?),
+            FrameKind::PeerChains => Self::Chains(body),
+            FrameKind::PeerFreeSpace => Self::FreeSpace(body),
+            FrameKind::PeerQuiescence => Self::Quiescence(body),
+            FrameKind::PeerStamps => Self::Stamps(body),
+            FrameKind::PeerHistory => Self::History(body),
+            FrameKind::PeerInvitation => Self::Invitation(body),
+            FrameKind::PeerRepairRequests => Self::RepairRequests(body),
+            FrameKind::PeerNodes => Self::Nodes(body),
+            FrameKind::PeerPlaces => Self::Places(body),
+            FrameKind::PeerSteps => Self::Steps(body),
+            FrameKind::PeerRemovals => Self::Removals(body),
+            FrameKind::PeerLineage => Self::Lineage(body),
+            FrameKind::PeerMissing => Self::Missing(body),
+            FrameKind::PeerKept => Self::Kept(body),
+            FrameKind::PeerAudit => Self::Audit(body),
             other => return Err(other.unexpected()),
         })
     }
@@ -102,17 +102,17 @@ impl<'a> PeerFrame<'a> {
     #[must_use]
     pub const fn group(&self) -> Option<GroupId> {
         match self {
-            Self::Append(envelope, ..) | Self::Stream(StreamWord { envelope, .. }) => {
+            Self::Append(envelope, ..) | Self::Stream(StreamMessage { envelope, .. }) => {
                 Some(envelope.group)
             }
             Self::Messages(_)
             | Self::Chains(_)
-            | Self::Room(_)
-            | Self::Rest(_)
+            | Self::FreeSpace(_)
+            | Self::Quiescence(_)
             | Self::Stamps(_)
             | Self::History(_)
             | Self::Invitation(_)
-            | Self::Pleas(_)
+            | Self::RepairRequests(_)
             | Self::Places(_)
             | Self::Nodes(_)
             | Self::Lineage(_)

@@ -1,5 +1,5 @@
-//! Encodes and decodes the `PeerRoom` frame, with which a shard reports to other nodes whether it has *room*: free
-//! space for new commands.
+//! Encodes and decodes the `PeerFreeSpace` frame, with which a shard reports to other nodes whether it has free space
+//! for new commands.
 //!
 //! A shard is a part of a node that runs many Raft groups. These groups share one log, so one flag is enough for all of
 //! them. Leaders use the reports to find out whether a quorum can store new commands.
@@ -12,15 +12,15 @@
 use crate::error::WireError;
 use crate::frame::{FrameKind, FrameWriter};
 
-/// Appends a `PeerRoom` frame to `out`, which reports whether the sending shard has free space for commands.
+/// Appends a `PeerFreeSpace` frame to `out`, which reports whether the sending shard has free space for commands.
 pub fn write_room(out: &mut Vec<u8>, has_space: bool) {
-    let mut frame = FrameWriter::begin(out, FrameKind::PeerRoom, 0);
+    let mut frame = FrameWriter::begin(out, FrameKind::PeerFreeSpace, 0);
     let body = [u8::from(has_space), 0, 0, 0, 0, 0, 0, 0];
     frame.body().extend_from_slice(&body);
     frame.finish();
 }
 
-/// Decodes the body of a `PeerRoom` frame. Returns whether the sending shard has free space for commands.
+/// Decodes the body of a `PeerFreeSpace` frame. Returns whether the sending shard has free space for commands.
 ///
 /// # Errors
 /// Fails if the body is empty, or if its first byte is neither 0 nor 1.
@@ -29,7 +29,7 @@ pub fn room(body: &[u8]) -> Result<bool, WireError> {
         Some(0) => Ok(false),
         Some(1) => Ok(true),
         _ => Err(WireError::BadBody {
-            what: "a word about room",
+            what: "a report of free space",
         }),
     }
 }
@@ -47,7 +47,7 @@ mod tests {
             let mut splitter = Splitter::default();
             let frame = splitter.split(&bytes).next().expect("a frame");
             let frame = frame.expect("whole");
-            assert_eq!(frame.kind, FrameKind::PeerRoom);
+            assert_eq!(frame.kind, FrameKind::PeerFreeSpace);
             assert_eq!(room(frame.body), Ok(has_space));
         }
         assert!(room(&[]).is_err());

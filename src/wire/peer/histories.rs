@@ -1,23 +1,22 @@
-//! Encodes and decodes the message that reports a Raft group's *history*, the list of its forced recoveries. The
-//! message is called `HistoryWord`.
+//! Encodes and decodes the message that reports a Raft group's *history*, the list of its forced recoveries.
 //!
 //! In a forced recovery, an operator lets a group continue without its quorum, which can lose committed entries.
 //! Replicas with different histories may have conflicting logs, so they must not exchange Raft messages.
 //!
-//! A node normally identifies a group to its peers with a `StampWord`. That message has only the group's *stamp*, a
-//! number that distinguishes groups with the same id. For a group that was recovered, the node sends a `HistoryWord`
+//! A node normally identifies a group to its peers with a `StampMessage`. That message has only the group's *stamp*, a
+//! number that distinguishes groups with the same id. For a group that was recovered, the node sends a `HistoryMessage`
 //! instead.
 
 use crate::admin::{decode, encode};
 use crate::error::WireError;
-use crate::frame::{AnyKind, FrameWriter};
+use crate::frame::{FrameKind, FrameWriter};
 use margay_types::{GroupId, History, Stamp};
 use serde::{Deserialize, Serialize};
 
 /// A message that describes the sender's replica of a group that has had a forced recovery.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
-pub struct HistoryWord {
+pub struct HistoryMessage {
     /// The id of the group.
     pub group: GroupId,
     /// The group's stamp on the sender, which distinguishes groups with the same id.
@@ -36,8 +35,8 @@ pub struct HistoryWord {
 ///
 /// # Errors
 /// Returns `BadBody` if serde cannot encode the message, which does not happen for these types.
-pub fn write_history(out: &mut Vec<u8>, message: &HistoryWord) -> Result<(), WireError> {
-    let mut frame = FrameWriter::begin(out, AnyKind::PeerHistory, 0);
+pub fn write_history(out: &mut Vec<u8>, message: &HistoryMessage) -> Result<(), WireError> {
+    let mut frame = FrameWriter::begin(out, FrameKind::PeerHistory, 0);
     encode(frame.body(), message)?;
     frame.finish();
     Ok(())
@@ -47,6 +46,6 @@ pub fn write_history(out: &mut Vec<u8>, message: &HistoryWord) -> Result<(), Wir
 ///
 /// # Errors
 /// Fails if the body is malformed.
-pub fn history(body: &[u8]) -> Result<HistoryWord, WireError> {
+pub fn history(body: &[u8]) -> Result<HistoryMessage, WireError> {
     decode("history of a group", body)
 }

@@ -6,10 +6,10 @@
 //!
 //! ```text
 //!   0       4      6    8      9      16
-//!   │ group │ from │ to │ says │ zero │ content ...
+//!   │ group │ from │ to │ tag  │ zero │ content ...
 //! ```
 //!
-//! `says` is the type of the message, and determines the content:
+//! `tag` is the type of the message, and determines the content:
 //!
 //! * `Wants`: a list of (index `u64`, checksum `u32`).
 //! * `Sends`: log records.
@@ -17,16 +17,16 @@
 
 use super::envelope::{Envelope, EnvelopeLayout};
 use crate::error::WireError;
-use crate::frame::{AnyKind, FrameWriter};
+use crate::frame::{FrameKind, FrameWriter};
 use crate::layout;
 use margay_types::Index;
 use zerocopy::little_endian::{U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
 /// The name of these messages in decoding errors.
-const WHAT: &str = "a word about kept entries";
+const WHAT: &str = "a message about kept entries";
 
-// The values of `Layout::says`, the type of the message.
+// The values of `Layout::tag`, the type of the message.
 const WANTS: u8 = 1;
 const SENDS: u8 = 2;
 const REBUILDS: u8 = 3;
@@ -37,7 +37,7 @@ const REPACK_LATER: u8 = 6;
 /// A message about kept entries (log entries that a state machine retains), or about rebuilding a state machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum KeptSays<'a> {
+pub enum KeptBody<'a> {
     /// Requests the entries that the sender lacks. Each is identified by its index and its checksum.
     Wants(Vec<(Index, u32)>),
     /// Carries some of the requested entries, as they are stored in the log. It may carry none.
@@ -71,7 +71,7 @@ pub enum Repack {
 #[repr(C)]
 struct Layout {
     envelope: EnvelopeLayout,
-    says: u8,
+    tag: u8,
     zero: [u8; 7],
 }
 
@@ -83,36 +83,36 @@ struct EntryIdLayout {
     checksum: U32,
 }
 
-/// Appends a `PeerKept` frame with the message `says` to `out`.
-pub fn write_kept(out: &mut Vec<u8>, envelope: Envelope, says: &KeptSays<'_>) {
+/// Appends a `PeerKept` frame with the message `content` to `out`.
+pub fn write_kept(out: &mut Vec<u8>, envelope: Envelope, content: &KeptBody<'_>) {
     let head = Layout {
         envelope: envelope.into(),
-        says: match says {
-            KeptSays::Wants(_) => WANTS,
-            KeptSays::Sends(_) => SENDS,
-            KeptSays::Rebuilds(_) => REBUILDS,
-            KeptSays::Repack(Repack::Asks(_)) => REPACK_ASKED,
-            KeptSays::Repack(Repack::Admitted(_)) => REPACK_ADMITTED,
-            KeptSays::Repack(Repack::Later) => REPACK_LATER,
+        tag: match content {
+            KeptBody::Wants(_) => WANTS,
+            KeptBody::Sends(_) => SENDS,
+            KeptBody::Rebuilds(_) => REBUILDS,
+            KeptBody::Repack(Repack::Asks(_)) => REPACK_ASKED,
+            KeptBody::Repack(Repack::Admitted(_)) => REPACK_ADMITTED,
+            KeptBody::Repack(Repack::Later) => REPACK_LATER,
         },
         zero: [0; 7],
     };
-    let mut frame = FrameWriter::begin(out, AnyKind::PeerKept, 0);
+    let mut frame = FrameWriter::begin(out, FrameKind::PeerKept, 0);
     frame.body().extend_from_slice(head.as_bytes());
-    match says {
-        KeptSays::Wants(entries) => {
+    match content {
+        KeptBody::Wants(entries) => {
             for (index, checksum) in entries {
                 let (index, checksum) = (U64::new(index.number()), U32::new(*checksum));
                 let wanted = EntryIdLayout { index, checksum };
                 frame.body().extend_from_slice(wanted.as_bytes());
             }
         }
-        KeptSays::Sends(records) => frame.body().extend_from_slice(records),
-        KeptSays::Rebuilds(number)
-        | KeptSays::Repack(Repack::Asks(number) | Repack::Admitted(number)) => {
+        KeptBody::Sends(records) => frame.body().extend_from_slice(records),
+        KeptBody::Rebuilds(number)
+        | KeptBody::Repack(Repack::Asks(number) | Repack::Admitted(number)) => {
             frame.body().extend_from_slice(&number.to_le_bytes());
         }
-        KeptSays::Repack(Repack::Later) => {}
+        KeptBody::Repack(Repack::Later) => {}
     }
     frame.finish();
 }
@@ -121,24 +121,24 @@ pub fn write_kept(out: &mut Vec<u8>, envelope: Envelope, says: &KeptSays<'_>) {
 ///
 /// # Errors
 /// Fails if the body is malformed, or if this version does not know the type of the message.
-pub fn kept(body: &[u8]) -> Result<(Envelope, KeptSays<'_>), WireError> {
+pub fn kept(body: &[u8]) -> Result<(Envelope, KeptBody<'_>), WireError> {
     let (head, remainder) = layout::take::<Layout>(WHAT, body)?;
     let number = U64::read_from_bytes(remainder)
         .map(U64::get)
         .map_err(|_| WireError::BadBody { what: WHAT });
-    let says = match (head.says, <[EntryIdLayout]>::ref_from_bytes(remainder)) {
+    let content = match (head.tag, <[EntryIdLayout]>::ref_from_bytes(remainder)) {
         (WANTS, Ok(wanted)) => {
             let id = |it: &EntryIdLayout| (Index::new(it.index.get()), it.checksum.get());
-            KeptSays::Wants(wanted.iter().map(id).collect())
+            KeptBody::Wants(wanted.iter().map(id).collect())
         }
-        (SENDS, _) => KeptSays::Sends(remainder),
-        (REBUILDS, _) => KeptSays::Rebuilds(number?),
-        (REPACK_ASKED, _) => KeptSays::Repack(Repack::Asks(number?)),
-        (REPACK_ADMITTED, _) => KeptSays::Repack(Repack::Admitted(number?)),
-        (REPACK_LATER, _) => KeptSays::Repack(Repack::Later),
+        (SENDS, _) => KeptBody::Sends(remainder),
+        (REBUILDS, _) => KeptBody::Rebuilds(number?),
+        (REPACK_ASKED, _) => KeptBody::Repack(Repack::Asks(number?)),
+        (REPACK_ADMITTED, _) => KeptBody::Repack(Repack::Admitted(number?)),
+        (REPACK_LATER, _) => KeptBody::Repack(Repack::Later),
         _ => return Err(WireError::BadBody { what: WHAT }),
     };
-    Ok((head.envelope.into(), says))
+    Ok((head.envelope.into(), content))
 }
 
 #[cfg(test)]
@@ -154,18 +154,18 @@ mod tests {
             from: ReplicaNumber::new(1),
             to: ReplicaNumber::new(2),
         };
-        for says in [
-            KeptSays::Sends(b"records"),
-            KeptSays::Rebuilds(8),
-            KeptSays::Repack(Repack::Asks(4)),
-            KeptSays::Repack(Repack::Admitted(4)),
-            KeptSays::Repack(Repack::Later),
-            KeptSays::Wants(vec![(Index::new(9), 5)]),
+        for content in [
+            KeptBody::Sends(b"records"),
+            KeptBody::Rebuilds(8),
+            KeptBody::Repack(Repack::Asks(4)),
+            KeptBody::Repack(Repack::Admitted(4)),
+            KeptBody::Repack(Repack::Later),
+            KeptBody::Wants(vec![(Index::new(9), 5)]),
         ] {
             let mut frame = Vec::new();
-            write_kept(&mut frame, envelope, &says);
+            write_kept(&mut frame, envelope, &content);
             let body = &frame[HEADER_BYTES..];
-            assert_eq!(kept(body), Ok((envelope, says)));
+            assert_eq!(kept(body), Ok((envelope, content)));
             assert!(kept(&body[..15]).is_err(), "cut off");
         }
     }

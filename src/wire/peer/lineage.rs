@@ -5,10 +5,10 @@
 //!
 //! ```text
 //!   0       4      6    8      12     13     16
-//!   │ group │ from │ to │ term │ says │ zero │ content ...
+//!   │ group │ from │ to │ term │ tag │ zero │ content ...
 //! ```
 //!
-//! `says` is the type of the message. It selects the variant of `LineageBody`, and determines the content:
+//! `tag` is the type of the message. It selects the variant of `LineageBody`, and determines the content:
 //!
 //! * `Request`: no content.
 //! * `Leader`: the encoded lineage of the leader's whole log.
@@ -17,7 +17,7 @@
 
 use super::envelope::{Envelope, EnvelopeLayout};
 use crate::error::WireError;
-use crate::frame::{AnyKind, FrameWriter};
+use crate::frame::{FrameKind, FrameWriter};
 use crate::layout;
 use margay_raft::{Lineage, LineageBody, LineageMessage, Position};
 use margay_types::{Index, Term};
@@ -33,7 +33,7 @@ const WHAT: &str = "a message about a lineage";
 struct Layout {
     envelope: EnvelopeLayout,
     term: U32,
-    says: u8,
+    tag: u8,
     zero: [u8; 3],
 }
 
@@ -47,7 +47,7 @@ struct StartedLayout {
 
 const _: () = assert!(size_of::<Layout>() == 16, "as drawn above");
 
-// The values of `Layout::says`, the type of the message.
+// The values of `Layout::tag`, the type of the message.
 const REQUEST: u8 = 1;
 const LEADER: u8 = 2;
 const COMMITTED: u8 = 3;
@@ -55,7 +55,7 @@ const STARTED: u8 = 4;
 
 /// Appends a `PeerLineage` frame with `message` to `out`.
 pub fn write_lineage(out: &mut Vec<u8>, envelope: Envelope, message: &LineageMessage) {
-    let (says, content) = match &message.body {
+    let (tag, content) = match &message.body {
         LineageBody::Request => (REQUEST, Vec::new()),
         LineageBody::Leader(lineage) => (LEADER, lineage.encode()),
         LineageBody::Committed(lineage) => (COMMITTED, lineage.encode()),
@@ -70,10 +70,10 @@ pub fn write_lineage(out: &mut Vec<u8>, envelope: Envelope, message: &LineageMes
     let layout = Layout {
         envelope: envelope.into(),
         term: message.term.number().into(),
-        says,
+        tag,
         zero: [0; 3],
     };
-    let mut frame = FrameWriter::begin(out, AnyKind::PeerLineage, 0);
+    let mut frame = FrameWriter::begin(out, FrameKind::PeerLineage, 0);
     frame.body().extend_from_slice(layout.as_bytes());
     frame.body().extend_from_slice(&content);
     frame.finish();
@@ -86,7 +86,7 @@ pub fn write_lineage(out: &mut Vec<u8>, envelope: Envelope, message: &LineageMes
 pub fn lineage(body: &[u8]) -> Result<(Envelope, LineageMessage), WireError> {
     let (head, content) = layout::take::<Layout>(WHAT, body)?;
     layout::check_zeros(WHAT, &head.zero)?;
-    let says = match head.says {
+    let body = match head.tag {
         REQUEST => content.is_empty().then_some(LineageBody::Request),
         LEADER => Lineage::decode(content).map(LineageBody::Leader),
         COMMITTED => Lineage::decode(content).map(LineageBody::Committed),
@@ -100,7 +100,7 @@ pub fn lineage(body: &[u8]) -> Result<(Envelope, LineageMessage), WireError> {
     };
     let message = LineageMessage {
         term: Term::new(head.term.get()),
-        body: says.ok_or(WireError::BadBody { what: WHAT })?,
+        body: body.ok_or(WireError::BadBody { what: WHAT })?,
     };
     Ok((head.envelope.into(), message))
 }
@@ -120,16 +120,16 @@ mod tests {
         };
         let (term, index) = (Term::new(3), Index::new(9));
         let terms = Lineage::decode(&[1; 24]).expect("one term with one entry");
-        for says in [
+        for body in [
             LineageBody::Request,
             LineageBody::Leader(terms.clone()),
             LineageBody::Committed(terms),
             LineageBody::StartupPosition(Position { term, index }),
         ] {
-            let (mut bytes, message) = (Vec::new(), LineageMessage { term, body: says });
+            let (mut bytes, message) = (Vec::new(), LineageMessage { term, body });
             write_lineage(&mut bytes, envelope, &message);
             let mut splitter = Splitter::default();
-            let frame = splitter.split_any(&bytes).next().expect("a frame");
+            let frame = splitter.split(&bytes).next().expect("a frame");
             let body = frame.expect("whole").body;
             assert_eq!(lineage(body), Ok((envelope, message)));
             assert!(lineage(&body[..body.len() - 1]).is_err(), "cut off");

@@ -51,7 +51,7 @@ const MESSAGE_BYTES_MAX: usize = size_of::<Head>() + size_of::<AppendRefusedBody
 ///
 /// The kinds from `Recall` on are additions to Raft. They detect and handle a replica that has lost votes or entries.
 /// The variants of `Message` with the same names describe them.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, num_enum::TryFromPrimitive)]
 #[repr(u8)]
 enum Kind {
     PreVote = 1,
@@ -74,29 +74,9 @@ enum Kind {
 
 impl Kind {
     fn from_number(number: u8) -> Result<Self, WireError> {
-        Ok(match number {
-            1 => Self::PreVote,
-            2 => Self::PreVoteResponse,
-            3 => Self::RequestVote,
-            4 => Self::RequestVoteResponse,
-            5 => Self::AppendAccepted,
-            6 => Self::AppendRefused,
-            7 => Self::Heartbeat,
-            8 => Self::HeartbeatResponse,
-            9 => Self::TimeoutNow,
-            10 => Self::ReadIndex,
-            11 => Self::ReadIndexResponse,
-            12 => Self::Recall,
-            13 => Self::Recollection,
-            14 => Self::LeaderProgress,
-            15 => Self::Readmission,
-            16 => Self::Contradiction,
-            _ => {
-                return Err(WireError::BadNumber {
-                    what: "message kind",
-                    number: u64::from(number),
-                });
-            }
+        Self::try_from(number).map_err(|_| WireError::BadNumber {
+            what: "message kind",
+            number: number.into(),
         })
     }
 }
@@ -141,7 +121,7 @@ impl MessagesWriter {
     /// Completes the unfinished frame, if there is one.
     pub fn close(&mut self, out: &mut [u8]) {
         if let Some(start) = self.open.take() {
-            frame::fill_header(out, start, FrameKind::PeerMessages.any(), 0);
+            frame::fill_header(out, start, FrameKind::PeerMessages, 0);
         }
     }
 }

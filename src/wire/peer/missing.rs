@@ -77,7 +77,7 @@ pub fn write_missing(out: &mut Vec<u8>, missing: &Missing, records: &[u8]) {
 /// # Errors
 /// Fails if the body is too short, or if `first` is 0 or greater than the index of `last`.
 pub fn missing(body: &[u8]) -> Result<(Missing, &[u8]), WireError> {
-    const WHAT: &str = "a word about missing entries";
+    const WHAT: &str = "a message about missing entries";
     let (head, records) = layout::take::<Layout>(WHAT, body)?;
     let missing = Missing {
         group: GroupId::new(head.group.get()),

@@ -8,31 +8,29 @@
 //! of that name.
 //!
 //! ```text
-//!   kind           module          body, after the frame's header of 24 bytes
-//!   PeerAppend     append          head of 64 bytes, then records as they are stored in the log
-//!   PeerMessages   messages        for each message: head of 16 bytes, fixed struct
-//!   PeerChains     chains          list of fixed structs
-//!   PeerRoom       free_space      fixed struct
-//!   PeerRest       quiescence      list of fixed structs, which may be empty
-//!   PeerInvitation invitation      fixed struct, name of the state machine, description of the group
-//!   PeerStamps     stamps          list of fixed structs
-//!   PeerHistory    histories       postcard
-//!   PeerPleas      repair_request  list of fixed structs
-//!   PeerStream     stream          fixed struct, then a chunk of a checkpoint or nothing
-//!   PeerNodes      nodes           postcard
-//!   PeerPlaces     replaced_nodes  postcard
-//!   PeerSteps      steps           postcard
-//!   PeerRemovals   removal         postcard
-//!   PeerMissing    missing         fixed struct, then log records or nothing
-//!   PeerKept       kept            fixed struct, then ids of entries, log records, a number or nothing
-//!   PeerLineage    lineage         fixed struct, then the terms of a log, a position or nothing
-//!   PeerAudit      admin::audit    postcard
+//!   kind                module          body, after the frame's header of 24 bytes
+//!   PeerAppend          append          head of 64 bytes, then records as they are stored in the log
+//!   PeerMessages        messages        for each message: head of 16 bytes, fixed struct
+//!   PeerChains          chains          list of fixed structs
+//!   PeerFreeSpace       free_space      fixed struct
+//!   PeerQuiescence      quiescence      list of fixed structs, which may be empty
+//!   PeerInvitation      invitation      fixed struct, name of the state machine, description of the group
+//!   PeerStamps          stamps          list of fixed structs
+//!   PeerHistory         histories       postcard
+//!   PeerRepairRequests  repair_request  list of fixed structs
+//!   PeerStream          stream          fixed struct, then a chunk of a checkpoint or nothing
+//!   PeerNodes           nodes           postcard
+//!   PeerPlaces          replaced_nodes  postcard
+//!   PeerSteps           steps           postcard
+//!   PeerRemovals        removal         postcard
+//!   PeerMissing         missing         fixed struct, then log records or nothing
+//!   PeerKept            kept            fixed struct, then ids of entries, log records, a number or nothing
+//!   PeerLineage         lineage         fixed struct, then the terms of a log, a position or nothing
+//!   PeerAudit           admin::audit    postcard
 //! ```
 //!
 //! The handshake of a connection identifies the two nodes. Most messages also carry an [`Envelope`], which names the
 //! group, the sending replica and the receiving replica.
-//!
-//! In the exported names, `Word` means a message, and `Says` means the type or the content of a message.
 
 mod append;
 mod bodies;
@@ -56,24 +54,24 @@ mod steps;
 mod stream;
 
 pub use append::{APPEND_HEAD_BYTES, AppendHead, append};
-pub use chains::{ChainSays, ChainWord, chains, write_chains};
+pub use chains::{ChainBody, ChainMessage, chains, write_chains};
 pub use decoded::PeerFrame;
 pub use envelope::Envelope;
 pub use free_space::{room, write_room};
-pub use histories::{HistoryWord, history, write_history};
+pub use histories::{HistoryMessage, history, write_history};
 pub use invitation::{Invitation, invitation, write_invitation};
-pub use kept::{KeptSays, Repack, kept, write_kept};
+pub use kept::{KeptBody, Repack, kept, write_kept};
 pub use lineage::{lineage, write_lineage};
 pub use messages::{Messages, MessagesWriter, messages};
 pub use missing::{Missing, missing, write_missing};
-pub use nodes::NodeWord;
-pub use quiescence::{RestSays, RestWord, rest, write_rest};
-pub use removal::{Proof, RemovalWord, removal_word, write_removal_word};
-pub use repair_request::{Plea, pleas, write_pleas};
+pub use nodes::NodeMessage;
+pub use quiescence::{QuiescenceBody, QuiescenceMessage, quiescence_messages, write_quiescence};
+pub use removal::{Proof, RemovalMessage, removal_message, write_removal_message};
+pub use repair_request::{RepairRequest, repair_requests, write_repair_requests};
 pub use replaced_nodes::{places, write_places};
-pub use stamps::{StampWord, stamps, write_stamps};
+pub use stamps::{StampMessage, stamps, write_stamps};
 pub use steps::{
-    Filling, Footprint, Hint, Hold, Report, RoomReport, Step, StepWord, Wishes, step_word,
-    write_step_word,
+    Filling, Footprint, Hint, Hold, Report, RoomReport, Step, StepMessage, Wishes, step_message,
+    write_step_message,
 };
-pub use stream::{StreamOffer, StreamSays, StreamWord, stream, write_stream};
+pub use stream::{StreamBody, StreamMessage, StreamOffer, stream, write_stream};

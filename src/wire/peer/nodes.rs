@@ -8,14 +8,14 @@
 
 use crate::admin::{MachineOffer, NodeTable, decode, encode};
 use crate::error::WireError;
-use crate::frame::{AnyKind, FrameWriter};
+use crate::frame::{FrameKind, FrameWriter};
 use margay_types::Revision;
 use serde::{Deserialize, Serialize};
 
 /// A message about the cluster's nodes. It is the body of a `PeerNodes` frame.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
-pub enum NodeWord {
+pub enum NodeMessage {
     /// The sender's copy of the node table.
     Table(NodeTable),
     /// Reports that the sender, which is leaving the cluster, has no replicas left except that of the cluster's
@@ -25,12 +25,12 @@ pub enum NodeWord {
     Machines(Vec<MachineOffer>),
 }
 
-impl NodeWord {
+impl NodeMessage {
     /// Returns this message as a complete frame. Returns an empty vector if the message cannot be encoded.
     #[must_use]
     pub fn frame(&self) -> Vec<u8> {
         let mut out = Vec::new();
-        let mut frame = FrameWriter::begin(&mut out, AnyKind::PeerNodes, 0);
+        let mut frame = FrameWriter::begin(&mut out, FrameKind::PeerNodes, 0);
         match encode(frame.body(), self) {
             Ok(()) => frame.finish(),
             Err(_) => frame.abandon(),
@@ -43,6 +43,6 @@ impl NodeWord {
     /// # Errors
     /// Fails if the body is malformed.
     pub fn decode(body: &[u8]) -> Result<Self, WireError> {
-        decode("word about nodes", body)
+        decode("a message about nodes", body)
     }
 }

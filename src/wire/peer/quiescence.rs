@@ -1,16 +1,15 @@
-//! Encodes and decodes the messages for *quiescence*, in which an idle group stops sending Raft heartbeats. The names
-//! in this file call quiescence "rest".
+//! Encodes and decodes the messages for *quiescence*, in which an idle group stops sending Raft heartbeats.
 //!
 //! A shard (one of a node's event loops) may host so many groups that their heartbeats alone would keep it busy. So the
 //! leader of an idle group announces once that the group is quiescent. From then on, one *shard heartbeat* between two
 //! shards replaces the heartbeats of all their quiescent groups.
 //!
-//! A shard heartbeat is a `PeerRest` frame with an empty body. Other `PeerRest` frames contain one or more messages
-//! with this layout, where `says` is the type of the message:
+//! A shard heartbeat is a `PeerQuiescence` frame with an empty body. Other `PeerQuiescence` frames contain one or more
+//! messages with this layout, where `tag` is the type of the message:
 //!
 //! ```text
 //!   0       4      6    8      12     13     16
-//!   │ group │ from │ to │ term │ says │ zero │ last │
+//!   │ group │ from │ to │ term │ tag  │ zero │ last │
 //!   │ u32   │ u16  │ u16│ u32  │ u8   │ 3    │ u64  │
 //! ```
 
@@ -24,17 +23,18 @@ use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 /// The type of a message about quiescence, the state in which an idle group sends no Raft heartbeats.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
-pub enum RestSays {
-    /// The leader announces that the group is quiescent. All members have the log up to `RestWord::last`, except for
-    /// non-voting members that are absent. Shard heartbeats replace the leader's Raft heartbeats from now on.
-    Rest = 1,
+pub enum QuiescenceBody {
+    /// The leader announces that the group is quiescent. All members have the log up to `QuiescenceMessage::last`,
+    /// except for non-voting members that are absent. Shard heartbeats replace the leader's Raft heartbeats from now
+    /// on.
+    Quiesce = 1,
     /// The sender is not quiescent, so the receiver must stop relying on shard heartbeats for this group.
     Wake = 2,
 }
 
 /// A message between two replicas that begins or ends their group's quiescence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct RestWord {
+pub struct QuiescenceMessage {
     /// The group, the sender and the receiver.
     pub envelope: Envelope,
     /// The sender's term.
@@ -42,7 +42,7 @@ pub struct RestWord {
     /// The index of the sender's last log entry.
     pub last: Index,
     /// The type of the message.
-    pub says: RestSays,
+    pub content: QuiescenceBody,
 }
 
 #[derive(Clone, Copy, FromBytes, IntoBytes, Immutable, KnownLayout, Unaligned)]
@@ -50,21 +50,21 @@ pub struct RestWord {
 struct Layout {
     envelope: EnvelopeLayout,
     term: U32,
-    says: u8,
+    tag: u8,
     zero: [u8; 3],
     last: U64,
 }
 
 const _: () = assert!(size_of::<Layout>() == 24, "as drawn above");
 
-/// Appends a `PeerRest` frame with `messages` to `out`. Without messages, the frame is a shard heartbeat.
-pub fn write_rest(out: &mut Vec<u8>, messages: &[RestWord]) {
-    let mut frame = FrameWriter::begin(out, FrameKind::PeerRest, 0);
+/// Appends a `PeerQuiescence` frame with `messages` to `out`. Without messages, the frame is a shard heartbeat.
+pub fn write_quiescence(out: &mut Vec<u8>, messages: &[QuiescenceMessage]) {
+    let mut frame = FrameWriter::begin(out, FrameKind::PeerQuiescence, 0);
     for message in messages {
         let layout = Layout {
             envelope: message.envelope.into(),
             term: message.term.number().into(),
-            says: message.says as u8,
+            tag: message.content as u8,
             zero: [0; 3],
             last: message.last.number().into(),
         };
@@ -73,25 +73,27 @@ pub fn write_rest(out: &mut Vec<u8>, messages: &[RestWord]) {
     frame.finish();
 }
 
-/// Decodes the quiescence messages in the body of a `PeerRest` frame. Messages of an unknown type are skipped.
+/// Decodes the quiescence messages in the body of a `PeerQuiescence` frame. Messages of an unknown type are skipped.
 ///
 /// # Errors
 /// Fails if the length of the body is not a multiple of the size of a message.
-pub fn rest(body: &[u8]) -> Result<impl Iterator<Item = RestWord>, WireError> {
+pub fn quiescence_messages(
+    body: &[u8],
+) -> Result<impl Iterator<Item = QuiescenceMessage>, WireError> {
     let messages = <[Layout]>::ref_from_bytes(body).map_err(|_| WireError::BadBody {
-        what: "words about rest",
+        what: "messages about idle groups",
     })?;
     Ok(messages.iter().filter_map(|message| {
-        let says = match message.says {
-            1 => RestSays::Rest,
-            2 => RestSays::Wake,
+        let content = match message.tag {
+            1 => QuiescenceBody::Quiesce,
+            2 => QuiescenceBody::Wake,
             _ => return None,
         };
-        Some(RestWord {
+        Some(QuiescenceMessage {
             envelope: message.envelope.into(),
             term: Term::new(message.term.get()),
             last: Index::new(message.last.get()),
-            says,
+            content,
         })
     }))
 }
@@ -104,7 +106,7 @@ mod tests {
 
     #[test]
     fn messages_round_trip() {
-        let message = |number, says| RestWord {
+        let message = |number, content| QuiescenceMessage {
             envelope: Envelope {
                 group: GroupId::new(7),
                 from: ReplicaNumber::new(number),
@@ -112,22 +114,26 @@ mod tests {
             },
             term: Term::new(9),
             last: Index::new(4_096),
-            says,
+            content,
         };
-        let messages = [message(1, RestSays::Rest), message(3, RestSays::Wake)];
+        let messages = [
+            message(1, QuiescenceBody::Quiesce),
+            message(3, QuiescenceBody::Wake),
+        ];
         for messages in [&messages[..], &[]] {
             let mut bytes = Vec::new();
-            write_rest(&mut bytes, messages);
+            write_quiescence(&mut bytes, messages);
             let mut splitter = Splitter::default();
             let frame = splitter
                 .split(&bytes)
                 .next()
                 .expect("a frame")
                 .expect("whole");
-            assert_eq!(frame.kind, FrameKind::PeerRest);
-            let read: Vec<RestWord> = rest(frame.body).expect("words").collect();
+            assert_eq!(frame.kind, FrameKind::PeerQuiescence);
+            let read: Vec<QuiescenceMessage> =
+                quiescence_messages(frame.body).expect("words").collect();
             assert_eq!(read, messages);
         }
-        assert!(rest(&[0; 25]).is_err());
+        assert!(quiescence_messages(&[0; 25]).is_err());
     }
 }

@@ -2,11 +2,11 @@
 //!
 //! A removed replica gets no more entries, so it may never see its removal in the log. Instead, the group's leader
 //! confirms the removal with a `Proof`, which allows the replica to delete its data. The body of the frame is one
-//! [`RemovalWord`], encoded with postcard.
+//! [`RemovalMessage`], encoded with postcard.
 
 use crate::admin::decode;
 use crate::error::WireError;
-use crate::frame::AnyKind;
+use crate::frame::FrameKind;
 use margay_types::{GroupId, History, Index, ReplicaNumber, Stamp};
 use serde::{Deserialize, Serialize};
 
@@ -35,7 +35,7 @@ pub struct Proof {
 /// A message about removed replicas. It is the body of a `PeerRemovals` frame.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
-pub enum RemovalWord {
+pub enum RemovalMessage {
     /// The sender asks whether it is still a member of these groups.
     Doubts(Vec<GroupId>),
     /// Confirms that these groups no longer have a member on the receiving node.
@@ -47,14 +47,14 @@ pub enum RemovalWord {
 ///
 /// # Errors
 /// Fails if the message cannot be encoded. Nothing is appended in that case.
-pub fn write_removal_word(out: &mut Vec<u8>, message: &RemovalWord) -> Result<(), WireError> {
-    super::steps::write_encoded(out, AnyKind::PeerRemovals, message)
+pub fn write_removal_message(out: &mut Vec<u8>, message: &RemovalMessage) -> Result<(), WireError> {
+    super::steps::write_encoded(out, FrameKind::PeerRemovals, message)
 }
 
 /// Decodes the body of a `PeerRemovals` frame.
 ///
 /// # Errors
 /// Fails if the body is malformed.
-pub fn removal_word(body: &[u8]) -> Result<RemovalWord, WireError> {
-    decode("a word about removed replicas", body)
+pub fn removal_message(body: &[u8]) -> Result<RemovalMessage, WireError> {
+    decode("a message about removed replicas", body)
 }

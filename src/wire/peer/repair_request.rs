@@ -1,5 +1,5 @@
-//! Encodes and decodes *repair requests*, which the names in this file call "pleas". With such a request, a node asks a
-//! group's leader to replace the node's damaged replica. One frame may contain many requests, each with this layout:
+//! Encodes and decodes *repair requests*. With such a request, a node asks a group's leader to replace the node's
+//! damaged replica. One frame may contain many requests, each with this layout:
 //!
 //! ```text
 //!   0       4         6      8
@@ -17,7 +17,7 @@ use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
 /// A repair request, which asks a group's leader to replace the sender's damaged replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Plea {
+pub struct RepairRequest {
     /// The group of the damaged replica.
     pub group: GroupId,
     /// The number of the damaged replica, if the sender still knows it.
@@ -34,9 +34,9 @@ struct Layout {
 
 const _: () = assert!(size_of::<Layout>() == 8, "as drawn above");
 
-/// Appends a `PeerPleas` frame with these repair requests to `out`.
-pub fn write_pleas(out: &mut Vec<u8>, requests: &[Plea]) {
-    let mut frame = FrameWriter::begin(out, FrameKind::PeerPleas, 0);
+/// Appends a `PeerRepairRequests` frame with these repair requests to `out`.
+pub fn write_repair_requests(out: &mut Vec<u8>, requests: &[RepairRequest]) {
+    let mut frame = FrameWriter::begin(out, FrameKind::PeerRepairRequests, 0);
     for request in requests {
         let layout = Layout {
             group: request.group.number().into(),
@@ -48,15 +48,15 @@ pub fn write_pleas(out: &mut Vec<u8>, requests: &[Plea]) {
     frame.finish();
 }
 
-/// Decodes the repair requests in the body of a `PeerPleas` frame.
+/// Decodes the repair requests in the body of a `PeerRepairRequests` frame.
 ///
 /// # Errors
 /// Fails if the length of the body is not a multiple of the size of a request.
-pub fn pleas(body: &[u8]) -> Result<impl Iterator<Item = Plea>, WireError> {
+pub fn repair_requests(body: &[u8]) -> Result<impl Iterator<Item = RepairRequest>, WireError> {
     let requests = <[Layout]>::ref_from_bytes(body).map_err(|_| WireError::BadBody {
-        what: "pleas for new replicas",
+        what: "requests for new replicas",
     })?;
-    Ok(requests.iter().map(|request| Plea {
+    Ok(requests.iter().map(|request| RepairRequest {
         group: GroupId::new(request.group.get()),
         replica: Some(ReplicaNumber::new(request.replica.get())).filter(|it| it.number() > 0),
     }))
@@ -69,18 +69,18 @@ mod tests {
 
     #[test]
     fn repair_requests_round_trip() {
-        let request = |group, replica| Plea {
+        let request = |group, replica| RepairRequest {
             group: GroupId::new(group),
             replica,
         };
         let written = [request(7, Some(ReplicaNumber::new(3))), request(0, None)];
         let mut bytes = Vec::new();
-        write_pleas(&mut bytes, &written);
+        write_repair_requests(&mut bytes, &written);
         let mut splitter = Splitter::default();
         let frame = splitter.split(&bytes).next().expect("a frame");
         let frame = frame.expect("whole");
-        assert_eq!(frame.kind, FrameKind::PeerPleas);
-        assert!(pleas(frame.body).expect("whole").eq(written));
-        assert!(pleas(&frame.body[1..]).is_err());
+        assert_eq!(frame.kind, FrameKind::PeerRepairRequests);
+        assert!(repair_requests(frame.body).expect("whole").eq(written));
+        assert!(repair_requests(&frame.body[1..]).is_err());
     }
 }

@@ -1,5 +1,5 @@
 //! Encodes and decodes the list of *node replacements*. A node is replaced when it gets a new data directory. A
-//! `Placed` describes one replaced node, and the names in this file call the list "places".
+//! `NodeReplacement` describes one replaced node, and the names in this file call the list "places".
 //!
 //! A node that has just started may not know the latest replacements, for example because it was down when they were
 //! made. It would refuse connections from the new nodes. If such a node leads the cluster's metadata group, the started
@@ -7,7 +7,7 @@
 //!
 //! The body of the frame is the list, encoded with postcard.
 
-use crate::admin::system::Placed;
+use crate::admin::system::NodeReplacement;
 use crate::admin::{decode, encode};
 use crate::error::WireError;
 use crate::frame::{FrameKind, FrameWriter};
@@ -16,7 +16,7 @@ use crate::frame::{FrameKind, FrameWriter};
 ///
 /// # Errors
 /// Fails if the list cannot be encoded. Nothing is appended in that case.
-pub fn write_places(out: &mut Vec<u8>, replacements: &[Placed]) -> Result<(), WireError> {
+pub fn write_places(out: &mut Vec<u8>, replacements: &[NodeReplacement]) -> Result<(), WireError> {
     let mut frame = FrameWriter::begin(out, FrameKind::PeerPlaces, 0);
     match encode(frame.body(), &replacements) {
         Ok(()) => frame.finish(),
@@ -32,7 +32,7 @@ pub fn write_places(out: &mut Vec<u8>, replacements: &[Placed]) -> Result<(), Wi
 ///
 /// # Errors
 /// Fails if the body is malformed.
-pub fn places(body: &[u8]) -> Result<Vec<Placed>, WireError> {
+pub fn places(body: &[u8]) -> Result<Vec<NodeReplacement>, WireError> {
     decode("places of nodes", body)
 }
 
@@ -45,7 +45,7 @@ mod tests {
 
     #[test]
     fn node_replacements_round_trip() {
-        let written = [Placed {
+        let written = [NodeReplacement {
             node: MapNode {
                 node: NodeId::new(2),
                 incarnation: Incarnation::new([7; 16]),

@@ -21,7 +21,7 @@ use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
 /// A message in which a shard reports the stamp of one group to a peer. A stamp distinguishes groups with the same id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct StampWord {
+pub struct StampMessage {
     /// The id of the group.
     pub group: GroupId,
     /// The stamp of the sender's group with that id.
@@ -42,7 +42,7 @@ const _: () = assert!(size_of::<Layout>() == 16, "as drawn above");
 
 /// Appends a `PeerStamps` frame with `messages` to `out`. The caller must pass no more messages than fit into one
 /// frame.
-pub fn write_stamps(out: &mut Vec<u8>, messages: &[StampWord]) {
+pub fn write_stamps(out: &mut Vec<u8>, messages: &[StampMessage]) {
     let mut frame = FrameWriter::begin(out, FrameKind::PeerStamps, 0);
     for message in messages {
         let layout = Layout {
@@ -59,11 +59,11 @@ pub fn write_stamps(out: &mut Vec<u8>, messages: &[StampWord]) {
 ///
 /// # Errors
 /// Fails if the length of the body is not a multiple of the size of a message.
-pub fn stamps(body: &[u8]) -> Result<impl Iterator<Item = StampWord>, WireError> {
+pub fn stamps(body: &[u8]) -> Result<impl Iterator<Item = StampMessage>, WireError> {
     let messages = <[Layout]>::ref_from_bytes(body).map_err(|_| WireError::BadBody {
         what: "stamps of groups",
     })?;
-    Ok(messages.iter().map(|message| StampWord {
+    Ok(messages.iter().map(|message| StampMessage {
         group: GroupId::new(message.group.get()),
         stamp: Stamp::new(message.stamp.get()),
         asks: message.asks.get() != 0,
@@ -77,7 +77,7 @@ mod tests {
 
     #[test]
     fn stamps_are_read_as_they_were_written() {
-        let message = |group, asks| StampWord {
+        let message = |group, asks| StampMessage {
             group: GroupId::new(group),
             stamp: Stamp::new(u64::from(group) << 40),
             asks,
@@ -89,7 +89,7 @@ mod tests {
         let frame = splitter.split(&bytes).next().expect("a frame");
         let frame = frame.expect("whole");
         assert_eq!(frame.kind, FrameKind::PeerStamps);
-        let read: Vec<StampWord> = stamps(frame.body).expect("words").collect();
+        let read: Vec<StampMessage> = stamps(frame.body).expect("words").collect();
         assert_eq!(read, messages);
         assert!(stamps(&[0; 17]).is_err());
     }

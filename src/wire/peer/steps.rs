@@ -12,14 +12,14 @@
 //! ```
 //!
 //! A node sends and receives these messages on its first shard (event loop), because only the first shards of two nodes
-//! are always connected. The body of a frame is one [`StepWord`], encoded with postcard.
+//! are always connected. The body of a frame is one [`StepMessage`], encoded with postcard.
 //!
 //! Requests and configurations are versioned by a `Revision`, which is a log index together with a history. A group's
 //! *history* lists its forced recoveries, in which an operator let the group continue without its quorum.
 
 use crate::admin::{decode, encode};
 use crate::error::WireError;
-use crate::frame::{AnyKind, FrameWriter};
+use crate::frame::{FrameKind, FrameWriter};
 use core::fmt;
 use margay_types::{GroupId, NodeId, ReplicaNumber, Revision, ShardId, Stamp};
 use serde::{Deserialize, Serialize};
@@ -187,7 +187,7 @@ impl Hint {
 /// A message about a membership change. It is the body of a `PeerSteps` frame.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
-pub enum StepWord {
+pub enum StepMessage {
     /// A request from the leader of group 0 (the metadata group) to a member of a group.
     Step(Step),
     /// A report from a group's leader to the leader of group 0.
@@ -234,14 +234,14 @@ pub struct RoomReport {
 ///
 /// # Errors
 /// Fails if the message cannot be encoded. Nothing is appended in that case.
-pub fn write_step_word(out: &mut Vec<u8>, message: &StepWord) -> Result<(), WireError> {
-    write_encoded(out, AnyKind::PeerSteps, message)
+pub fn write_step_message(out: &mut Vec<u8>, message: &StepMessage) -> Result<(), WireError> {
+    write_encoded(out, FrameKind::PeerSteps, message)
 }
 
 /// Appends a frame of `kind` to `out`, with `message` encoded by postcard as its body. Appends nothing on failure.
 pub(super) fn write_encoded(
     out: &mut Vec<u8>,
-    kind: AnyKind,
+    kind: FrameKind,
     message: &impl Serialize,
 ) -> Result<(), WireError> {
     let mut frame = FrameWriter::begin(out, kind, 0);
@@ -259,8 +259,8 @@ pub(super) fn write_encoded(
 ///
 /// # Errors
 /// Fails if the body is malformed.
-pub fn step_word(body: &[u8]) -> Result<StepWord, WireError> {
-    decode("a word about members", body)
+pub fn step_message(body: &[u8]) -> Result<StepMessage, WireError> {
+    decode("a message about members", body)
 }
 
 #[cfg(test)]
@@ -273,14 +273,14 @@ mod tests {
     fn a_step_is_read_as_it_was_written() {
         let at = |index| Revision::new(History::FIRST, Index::new(index));
         let wishes = Wishes::new(at(90), at(4), vec![NodeId::new(2)]);
-        let written = StepWord::Step(Step::new(GroupId::new(7), Stamp::new(9), Some(wishes)));
+        let written = StepMessage::Step(Step::new(GroupId::new(7), Stamp::new(9), Some(wishes)));
         let mut bytes = Vec::new();
-        write_step_word(&mut bytes, &written).expect("it is short");
+        write_step_message(&mut bytes, &written).expect("it is short");
         let mut splitter = Splitter::default();
-        let frame = splitter.split_any(&bytes).next().expect("a frame");
+        let frame = splitter.split(&bytes).next().expect("a frame");
         let frame = frame.expect("whole");
-        assert_eq!(frame.kind, AnyKind::PeerSteps);
-        assert_eq!(step_word(frame.body), Ok(written));
-        assert!((0..frame.body.len()).all(|cut| step_word(&frame.body[..cut]).is_err()));
+        assert_eq!(frame.kind, FrameKind::PeerSteps);
+        assert_eq!(step_message(frame.body), Ok(written));
+        assert!((0..frame.body.len()).all(|cut| step_message(&frame.body[..cut]).is_err()));
     }
 }

@@ -15,12 +15,12 @@
 //!
 //! ```text
 //!   0       4      6    8      12     13     16         24        28      32      36    40
-//!   │ group │ from │ to │ term │ says │ zero │ at_index │ at_term │ first │ count │ crc │
+//!   │ group │ from │ to │ term │ tag  │ zero │ at_index │ at_term │ first │ count │ crc │
 //!   40            48                   64             80
 //!   │ total bytes │ hash of all chunks │ effect chain │ bytes of a chunk ...
 //! ```
 //!
-//! * `says` is the type of the message.
+//! * `tag` is the type of the message.
 //! * `at_index` and `at_term` identify the last log entry that the checkpoint includes.
 //! * In an `Offer`, `count` is the total number of chunks. The fields from offset 40 to 80 hold the rest of the
 //!   `StreamOffer`.
@@ -37,11 +37,11 @@ use zerocopy::little_endian::{U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
 /// The name of these messages in decoding errors.
-const WHAT: &str = "a word about a stream";
+const WHAT: &str = "a message of a checkpoint transfer";
 
 /// One message in the transfer of a checkpoint between two replicas of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct StreamWord<'a> {
+pub struct StreamMessage<'a> {
     /// The group, the sender and the receiver.
     pub envelope: Envelope,
     /// The sender's term.
@@ -49,12 +49,12 @@ pub struct StreamWord<'a> {
     /// The position of the last log entry that the checkpoint includes.
     pub at: Position,
     /// The type and the content of the message.
-    pub says: StreamSays<'a>,
+    pub content: StreamBody<'a>,
 }
 
 /// The content of a message in the transfer of a checkpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum StreamSays<'a> {
+pub enum StreamBody<'a> {
     /// The leader offers a checkpoint to a member that needs it.
     Offer(StreamOffer),
     /// The member requests `count` chunks, starting at `first`.
@@ -92,7 +92,7 @@ pub struct StreamOffer {
 struct Layout {
     envelope: EnvelopeLayout,
     term: U32,
-    says: u8,
+    tag: u8,
     zero: [u8; 3],
     at_index: U64,
     at_term: U32,
@@ -106,17 +106,17 @@ struct Layout {
 
 const _: () = assert!(size_of::<Layout>() == 80, "as drawn above");
 
-// The values of `Layout::says`, the type of the message.
+// The values of `Layout::tag`, the type of the message.
 const OFFER: u8 = 1;
 const ASK: u8 = 2;
 const CHUNK: u8 = 3;
 
 /// Appends a `PeerStream` frame with `message` to `out`.
-pub fn write_stream(out: &mut Vec<u8>, message: &StreamWord<'_>) {
+pub fn write_stream(out: &mut Vec<u8>, message: &StreamMessage<'_>) {
     let mut layout = Layout {
         envelope: message.envelope.into(),
         term: message.term.number().into(),
-        says: OFFER,
+        tag: OFFER,
         zero: [0; 3],
         at_index: message.at.index.number().into(),
         at_term: message.at.term.number().into(),
@@ -128,20 +128,20 @@ pub fn write_stream(out: &mut Vec<u8>, message: &StreamWord<'_>) {
         effect_chain: [0; 16],
     };
     let mut chunk: &[u8] = &[];
-    match message.says {
-        StreamSays::Offer(offer) => {
+    match message.content {
+        StreamBody::Offer(offer) => {
             layout.count = offer.chunks.into();
             layout.bytes = offer.bytes.into();
             layout.hash = offer.hash;
             layout.effect_chain = offer.effect_chain;
         }
-        StreamSays::Ask { first, count } => {
-            layout.says = ASK;
+        StreamBody::Ask { first, count } => {
+            layout.tag = ASK;
             layout.first = first.into();
             layout.count = count.into();
         }
-        StreamSays::Chunk { number, bytes } => {
-            layout.says = CHUNK;
+        StreamBody::Chunk { number, bytes } => {
+            layout.tag = CHUNK;
             layout.first = number.into();
             layout.crc = crc32c::crc32c(bytes).into();
             chunk = bytes;
@@ -158,16 +158,16 @@ pub fn write_stream(out: &mut Vec<u8>, message: &StreamWord<'_>) {
 /// # Errors
 /// Fails if the body has the wrong length, if a chunk does not match its checksum, or if this version does not know the
 /// type of the message.
-pub fn stream(body: &[u8]) -> Result<StreamWord<'_>, WireError> {
+pub fn stream(body: &[u8]) -> Result<StreamMessage<'_>, WireError> {
     let (head, remainder) = layout::take::<Layout>(WHAT, body)?;
-    let says = match head.says {
-        OFFER => StreamSays::Offer(StreamOffer {
+    let content = match head.tag {
+        OFFER => StreamBody::Offer(StreamOffer {
             chunks: head.count.get(),
             bytes: head.bytes.get(),
             hash: head.hash,
             effect_chain: head.effect_chain,
         }),
-        ASK => StreamSays::Ask {
+        ASK => StreamBody::Ask {
             first: head.first.get(),
             count: head.count.get(),
         },
@@ -180,7 +180,7 @@ pub fn stream(body: &[u8]) -> Result<StreamWord<'_>, WireError> {
                     computed,
                 });
             }
-            StreamSays::Chunk {
+            StreamBody::Chunk {
                 number: head.first.get(),
                 bytes: remainder,
             }
@@ -192,17 +192,17 @@ pub fn stream(body: &[u8]) -> Result<StreamWord<'_>, WireError> {
             });
         }
     };
-    if head.says != CHUNK {
+    if head.tag != CHUNK {
         layout::end(WHAT, remainder)?;
     }
-    Ok(StreamWord {
+    Ok(StreamMessage {
         envelope: head.envelope.into(),
         term: Term::new(head.term.get()),
         at: Position {
             term: Term::new(head.at_term.get()),
             index: Index::new(head.at_index.get()),
         },
-        says,
+        content,
     })
 }
 
@@ -212,8 +212,8 @@ mod tests {
     use crate::splitter::Splitter;
     use margay_types::{GroupId, ReplicaNumber};
 
-    fn message(says: StreamSays<'_>) -> StreamWord<'_> {
-        StreamWord {
+    fn message(content: StreamBody<'_>) -> StreamMessage<'_> {
+        StreamMessage {
             envelope: Envelope {
                 group: GroupId::new(7),
                 from: ReplicaNumber::new(1),
@@ -224,7 +224,7 @@ mod tests {
                 term: Term::new(8),
                 index: Index::new(4_096),
             },
-            says,
+            content,
         }
     }
 
@@ -236,25 +236,25 @@ mod tests {
             hash: [5; 16],
             effect_chain: [6; 16],
         };
-        let ask = StreamSays::Ask { first: 2, count: 1 };
-        let chunk = StreamSays::Chunk {
+        let ask = StreamBody::Ask { first: 2, count: 1 };
+        let chunk = StreamBody::Chunk {
             number: 2,
             bytes: b"state",
         };
-        for says in [StreamSays::Offer(offer), ask, chunk] {
+        for content in [StreamBody::Offer(offer), ask, chunk] {
             let mut bytes = Vec::new();
-            write_stream(&mut bytes, &message(says));
+            write_stream(&mut bytes, &message(content));
             let mut splitter = Splitter::default();
             let frame = splitter.split(&bytes).next().expect("a frame");
             let frame = frame.expect("whole");
             assert_eq!(frame.kind, FrameKind::PeerStream);
-            assert_eq!(stream(frame.body), Ok(message(says)));
+            assert_eq!(stream(frame.body), Ok(message(content)));
             assert!(stream(&frame.body[..70]).is_err(), "cut off");
             let mut damaged = frame.body.to_vec();
             damaged.push(0);
             assert!(stream(&damaged).is_err(), "a byte too much");
             damaged[12] = 9;
-            assert!(stream(&damaged).is_err(), "says something unknown");
+            assert!(stream(&damaged).is_err(), "the tag is unknown");
         }
     }
 }

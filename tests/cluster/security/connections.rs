@@ -10,7 +10,7 @@ use margay_tls::{Credentials, Files, Stream, Usage, unix_seconds};
 use margay_types::{ClusterId, GroupId, ShardId};
 use margay_wire::admin::{MapRequest, read_answer, write_request};
 use margay_wire::client::{Answer, response};
-use margay_wire::code::AnyCode;
+use margay_wire::code::Code;
 use margay_wire::hello::{HELLO_BYTES, Hello, HelloKind};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::Value;
@@ -82,7 +82,7 @@ fn demand_refused(node: &Node, mut command: Command, [told, logged]: [&str; 2]) 
         let is_logged = log
             .lines()
             .any(|it| it.contains("M278") && it.contains(logged));
-        is_logged.then_some(()).ok_or(log)
+        is_logged.ok_or(log)
     });
 }
 
@@ -227,17 +227,16 @@ fn only_the_certificate_of_that_node_opens_the_connection_of_a_peer() {
             .unwrap(),
     );
     for (name, refusal) in [
-        (ADMIN, Some(AnyCode::NotANode)),
-        ("door", Some(AnyCode::NotANode)),
-        ("test", Some(AnyCode::NotANode)),
-        ("n9", Some(AnyCode::WrongHost)),
+        (ADMIN, Some(Code::NotANode)),
+        ("door", Some(Code::NotANode)),
+        ("test", Some(Code::NotANode)),
+        ("n9", Some(Code::WrongHost)),
         ("node", None),
     ] {
         let heard = certs.exchange((name, node), &hello.encode(), |it| it.len() >= HELLO_BYTES);
         assert_eq!(
             // That refusal comes after the checks of the certificate, while the node itself is connected.
-            Hello::exact_refusal(heard.first_chunk().unwrap())
-                .filter(|it| *it != AnyCode::TwinConnected),
+            refusal_in(&heard).filter(|it| *it != Code::TwinConnected),
             refusal,
             "{name}"
         );
@@ -249,7 +248,8 @@ fn only_the_certificate_of_that_node_opens_the_connection_of_a_peer() {
     plain.write_all(&hello.encode()).unwrap();
     plain.read_to_end(&mut answer).unwrap();
     let blank = Hello::of_client(HelloKind::Peer, ClusterId::ZERO);
-    assert_eq!(answer, blank.encode_with(Some(AnyCode::TlsRequired)));
+    let refusal = Some(Code::TlsRequired);
+    assert_eq!(answer, Hello { refusal, ..blank }.encode());
     certs.demand_said(&cluster, "health", "HEALTHY");
 }
 
@@ -380,4 +380,8 @@ fn demand_client_no_server(certs: &Certs) {
         "{output:?}"
     );
     assert_eq!(mock.join().expect("it ends"), b"");
+}
+
+fn refusal_in(hello: &[u8]) -> Option<Code> {
+    Hello::decode(hello.first_chunk().unwrap()).unwrap().refusal
 }

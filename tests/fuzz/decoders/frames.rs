@@ -7,20 +7,20 @@ use margay_wire::admin::audit::AuditAppend;
 use margay_wire::client::{self, Answer, ClientRequest, Identity, Position, Token};
 use margay_wire::frame::{HEADER_BYTES, Sender, header};
 use margay_wire::hello::HELLO_BYTES;
-use margay_wire::peer::{self, NodeWord, PeerFrame};
-use margay_wire::{AnyFrame, AnyKind, Hello, HelloKind, Splitter, WireError};
+use margay_wire::peer::{self, NodeMessage, PeerFrame};
+use margay_wire::{Frame, FrameKind, Hello, HelloKind, Splitter, WireError};
 use std::hint::black_box;
 
 /// A decoder for each kind that one of these senders has.
 pub(super) fn of_kinds(
     senders: &[Sender],
     bound: super::Bound,
-    read: fn(&AnyFrame<'_>) -> Verdict,
+    read: fn(&Frame<'_>) -> Verdict,
 ) -> Vec<Decoder> {
-    let decoder = |&kind: &AnyKind| {
+    let decoder = |&kind: &FrameKind| {
         Decoder::new(format!("{kind:?}"), bound, move |body| {
             let (flags, request) = (0, 1);
-            read(&AnyFrame {
+            read(&Frame {
                 kind,
                 flags,
                 request,
@@ -28,7 +28,7 @@ pub(super) fn of_kinds(
             })
         })
     };
-    let kinds = AnyKind::ALL.iter();
+    let kinds = FrameKind::ALL.iter();
     let kinds = kinds.filter(|kind| senders.contains(&kind.sender()));
     kinds.map(decoder).collect()
 }
@@ -36,7 +36,7 @@ pub(super) fn of_kinds(
 /// Hellos and the splitter.
 pub(crate) fn connections() -> Vec<Decoder> {
     let greeting = Hello::of_client(HelloKind::Client, ClusterId::new([7; 16]));
-    let frame = [&header(AnyKind::Command, 1, 3)[..], &[1, 2, 3]].concat();
+    let frame = [&header(FrameKind::Command, 1, 3)[..], &[1, 2, 3]].concat();
     let splitter = |name, bound, is_trusted| {
         Decoder::new(name, bound, move |stream| split(stream, is_trusted))
             .with_seal(|stream| seal_frames(stream))
@@ -55,7 +55,6 @@ fn hello(bytes: &[u8]) -> Verdict {
     let Ok(bytes) = bytes.try_into() else {
         return Verdict::Refused;
     };
-    black_box(Hello::exact_refusal(bytes));
     Hello::decode(bytes).map(|it| it.common_version()).into()
 }
 
@@ -72,7 +71,7 @@ fn split(stream: &[u8], is_trusted: bool) -> Verdict {
     }
     let mut taken_bytes = 0;
     for piece in stream.chunks(1 + usize::from(stream.last().copied().unwrap_or(0))) {
-        for frame in splitter.split_any(piece) {
+        for frame in splitter.split(piece) {
             let Ok(frame) = frame else {
                 return Verdict::Refused;
             };
@@ -112,7 +111,7 @@ pub(crate) fn clients() -> Vec<Decoder> {
     decoders
 }
 
-fn request(frame: &AnyFrame<'_>) -> Verdict {
+fn request(frame: &Frame<'_>) -> Verdict {
     let decoded = ClientRequest::decode(frame);
     if let Ok(ClientRequest::KeepAlive(items)) = decoded {
         return walk(client::keep_alive(items));
@@ -121,7 +120,7 @@ fn request(frame: &AnyFrame<'_>) -> Verdict {
 }
 
 fn response(body: &[u8]) -> Verdict {
-    black_box((client::exact_code(body), client::is_unreceived(body)));
+    black_box(client::is_unreceived(body));
     let hint = |response: client::Response<'_>| match response.answer {
         Answer::Done(_) => None,
         Answer::Refused(refusal) => refusal.leader_hint(),
@@ -161,7 +160,7 @@ pub(crate) fn peers() -> Vec<Decoder> {
     decoders
 }
 
-fn peer_frame(frame: &AnyFrame<'_>) -> Verdict {
+fn peer_frame(frame: &Frame<'_>) -> Verdict {
     let decoded = match PeerFrame::decode(frame) {
         Ok(decoded) => decoded,
         Err(error) => return Err::<(), _>(error).into(),
@@ -170,16 +169,16 @@ fn peer_frame(frame: &AnyFrame<'_>) -> Verdict {
         PeerFrame::Append(..) | PeerFrame::Stream(_) => Verdict::Accepted,
         PeerFrame::Messages(messages) => walk(messages),
         PeerFrame::Chains(body) => peer::chains(body).map(count).into(),
-        PeerFrame::Room(body) => peer::room(body).into(),
-        PeerFrame::Rest(body) => peer::rest(body).map(count).into(),
+        PeerFrame::FreeSpace(body) => peer::room(body).into(),
+        PeerFrame::Quiescence(body) => peer::quiescence_messages(body).map(count).into(),
         PeerFrame::Stamps(body) => peer::stamps(body).map(count).into(),
         PeerFrame::History(body) => peer::history(body).into(),
         PeerFrame::Invitation(body) => peer::invitation(body).into(),
-        PeerFrame::Pleas(body) => peer::pleas(body).map(count).into(),
+        PeerFrame::RepairRequests(body) => peer::repair_requests(body).map(count).into(),
         PeerFrame::Places(body) => peer::places(body).into(),
-        PeerFrame::Nodes(body) => NodeWord::decode(body).into(),
-        PeerFrame::Steps(body) => peer::step_word(body).into(),
-        PeerFrame::Removals(body) => peer::removal_word(body).into(),
+        PeerFrame::Nodes(body) => NodeMessage::decode(body).into(),
+        PeerFrame::Steps(body) => peer::step_message(body).into(),
+        PeerFrame::Removals(body) => peer::removal_message(body).into(),
         PeerFrame::Lineage(body) => peer::lineage(body).into(),
         PeerFrame::Missing(body) => peer::missing(body).into(),
         PeerFrame::Kept(body) => peer::kept(body).into(),

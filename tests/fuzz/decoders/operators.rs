@@ -59,7 +59,9 @@ pub(crate) fn operators() -> Vec<Decoder> {
         backup_times::{BackupFinished}
         backup::{RestorePlace}
         placement::{KeyspacePlace, KeyspacePlaceSpread, PlacementsEdit, SettingPut}
-        system::{KeyspaceFound, KeyspaceFoundSpread, MachinesRaise, NodeReport, PlaceChange}
+        system::{
+            CreateSpreadWithSettings, CreateWithSettings, MachinesRaise, NodeReport, PlaceChange,
+        }
     ));
     decoders.extend(with_answers!(SystemQuery::Output of
         admin::{CensusRequest, LastGroup}
@@ -68,8 +70,8 @@ pub(crate) fn operators() -> Vec<Decoder> {
         backup::{KeyspaceRestore}
         placement::{GroupsOn, PlacementsRead, PoliciesRead}
         system::{
-            BirthSettings, Creations, Directory, MachineVersions, NodeChangeCheck, NodeRows, Places,
-            SpreadKeyspaces,
+            Creations, Directory, InitialSettings, MachineVersions, NodeChangeCheck, NodeRows,
+            Places, SpreadKeyspaces,
         }
     ));
     decoders.extend([

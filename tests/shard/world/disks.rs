@@ -10,7 +10,7 @@ use margay_engine::storage::record::{RECORD_ALIGNMENT, RecordView};
 use margay_engine::storage::recovery::{Peers, RecoveryOptions, recover};
 use margay_engine::storage::{Disk, Log, StorageError};
 use margay_simulation::disk::VirtualDisk;
-use margay_types::{GroupId, ProcessLife, ReplicaNumber};
+use margay_types::{BootId, GroupId, ReplicaNumber};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -130,7 +130,7 @@ impl Node {
     ) {
         let options = RecoveryOptions {
             log: log_options(),
-            boot_id: ProcessLife::new(u64::MAX),
+            boot_id: BootId::new(u64::MAX),
             peers: Peers::Some,
         };
         let directory = data().join(format!("{LOG_DIRECTORY_PREFIX}0"));

@@ -160,7 +160,7 @@ impl World {
         }
         for (from, to) in [(a, b), (b, a)] {
             let table = self.shard(from).introduction();
-            for frame in Splitter::default().split_any(&table) {
+            for frame in Splitter::default().split(&table) {
                 self.shard(to).on_introduction(&frame.unwrap());
             }
         }

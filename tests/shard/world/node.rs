@@ -10,7 +10,7 @@ use margay_simulation::booting::format_data_directory;
 use margay_simulation::disk::{Completion, DiskOptions, VirtualDisk};
 use margay_simulation::disk_fault::{CrashLoss, CrashOutcome};
 use margay_simulation::node::environment::VirtualEnvironment;
-use margay_types::{GroupId, Incarnation, Index, NodeId, ProcessLife, ShardId};
+use margay_types::{BootId, GroupId, Incarnation, Index, NodeId, ShardId};
 use margay_wire::Splitter;
 use margay_wire::admin::{Durability, IoReport, IoSettings};
 use std::collections::BTreeMap;
@@ -168,8 +168,8 @@ impl Node {
         run && put.wanted.iter().any(|it| it.address == other.address)
     }
 
-    pub(super) fn process_life(&self, place: usize) -> ProcessLife {
-        ProcessLife::new(place as u64 * 1_000 + self.life)
+    pub(super) fn process_life(&self, place: usize) -> BootId {
+        BootId::new(place as u64 * 1_000 + self.life)
     }
 
     pub(super) fn start(&mut self, place: usize, now_ns: u64) {
@@ -278,12 +278,12 @@ impl Node {
             if is_first {
                 shard.on_tick();
                 for (from, bytes) in std::mem::take(&mut self.from_peers) {
-                    for frame in Splitter::default().split_any(&bytes) {
+                    for frame in Splitter::default().split(&bytes) {
                         shard.on_peer_frame(from, &frame.unwrap());
                     }
                 }
                 for (from, bytes) in std::mem::take(&mut self.from_clients) {
-                    for frame in Splitter::default().split_any(&bytes) {
+                    for frame in Splitter::default().split(&bytes) {
                         shard.on_client_frame(from, &frame.unwrap());
                     }
                 }

@@ -83,7 +83,10 @@ mod tests {
             Arc::new(Task(0.into())),
             Vec::new(),
         );
-        let connections = [0, 1, 2].map(|link| ConnectionId { link, life: 1 });
+        let connections = [0, 1, 2].map(|link| ConnectionId {
+            link,
+            generation: 1,
+        });
         let wakers = connections.map(|it| ready.waker_for(it));
         for round in 1..=2 {
             ready.take(&mut taken, &Waker::from(Arc::clone(&task)));

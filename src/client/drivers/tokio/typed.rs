@@ -41,7 +41,7 @@ pub struct Call<O> {
 /// [`super::Call`].
 #[derive(Debug)]
 #[must_use = "only this has the answer"]
-pub struct Asked<M, Q> {
+pub struct PendingQuery<M, Q> {
     call: super::Call,
     query: PhantomData<fn() -> (M, Q)>,
 }
@@ -118,8 +118,8 @@ impl<M: Machine> Session<M> {
     }
 
     /// Submits a query. The result is at least as fresh as everything that this session has seen.
-    pub fn ask<Q: Query<M>>(&self, query: &Q, level: QueryLevel) -> Asked<M, Q> {
-        Asked {
+    pub fn ask<Q: Query<M>>(&self, query: &Q, level: QueryLevel) -> PendingQuery<M, Q> {
+        PendingQuery {
             call: encoded(query).map_or_else(super::Call::failed, |it| {
                 self.session.query(Q::OPERATION, level, it)
             }),
@@ -181,7 +181,7 @@ impl<O: DecodeOwned> Future for Call<O> {
     }
 }
 
-impl<M, Q> Future for Asked<M, Q> {
+impl<M, Q> Future for PendingQuery<M, Q> {
     type Output = Result<Answered<M, Q>, ClientError>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {

@@ -1,7 +1,7 @@
 //! A model of a cluster whose nodes come, go and move, for the tests in `following`. Its nodes answer by themselves.
 
 use super::*;
-use margay_types::{ProcessLife, ShardId};
+use margay_types::{BootId, ShardId};
 use margay_wire::admin::{self, ClusterMap, Formation, NodeInfo, NodeInfoRequest};
 use margay_wire::{Frame, HelloKind};
 
@@ -189,25 +189,11 @@ impl Scene {
         }
         let (host, mut out) = (self.hosts[address].clone(), Vec::new());
         if std::mem::replace(is_greeted, true) {
-            for frame in Splitter::default().split_any(&bytes) {
-                let Frame {
-                    kind,
-                    flags,
-                    request,
-                    body,
-                } = frame.expect("whole frames");
+            for frame in Splitter::default().split(&bytes) {
+                let frame = frame.expect("whole frames");
                 // Renewals and readers get no answer here.
-                if let Some(kind) = FrameKind::from_number(kind.number()) {
-                    self.answer(
-                        &host,
-                        &Frame {
-                            kind,
-                            flags,
-                            request,
-                            body,
-                        },
-                        &mut out,
-                    );
+                if !(FrameKind::Renew..=FrameKind::LaterQuery).contains(&frame.kind) {
+                    self.answer(&host, &frame, &mut out);
                 }
             }
         } else {
@@ -281,7 +267,7 @@ impl Scene {
         NodeInfo {
             version: String::new(),
             incarnation: host.place.incarnation,
-            life: ProcessLife::new(1),
+            boot_id: BootId::new(1),
             formation: Formation::Member {
                 cluster: self.map_of(host).map.cluster,
                 name: host.cluster_name.to_owned(),

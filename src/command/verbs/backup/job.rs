@@ -122,7 +122,7 @@ impl RestoreJob {
             machine,
             machine_version,
             ..
-        } = &self.request.asked;
+        } = &self.request.request;
         let outlines = || self.sources.iter().flatten().map(|it| &it.outline);
         let oldest = outlines()
             .map(|it| it.version_oldest)
@@ -160,7 +160,7 @@ impl RestoreJob {
         if intent == Intent::Plan {
             // The check also compares the request with a keyspace that an earlier run has created. Relax the request so
             // that such a keyspace matches: accept a lower era, and without `--replicas`, any number of replicas (0).
-            request.asked.replicas = self.replicas.unwrap_or(0);
+            request.request.replicas = self.replicas.unwrap_or(0);
             request.era = self.min_era_of_earlier_run;
         }
         match Cluster::of(globals).try_ask(&request) {
@@ -172,7 +172,7 @@ impl RestoreJob {
             }
             Ok(KeyspaceRestored::RulesNeeded(rules)) => Err(self.old_cluster_failure(rules)),
             Ok(KeyspaceRestored::EarlierEra) if request.era == KeyspaceRestore::KEEPS_NUMBERS => {
-                Err(era_floor::used_name_failure(&request.asked.name))
+                Err(era_floor::used_name_failure(&request.request.name))
             }
             Ok(KeyspaceRestored::EarlierEra) => {
                 Err(self
@@ -335,7 +335,7 @@ impl RestoreJob {
         globals: &Globals,
         keyspace: &Keyspace,
     ) -> Failure {
-        let name = &self.request.asked.name;
+        let name = &self.request.request.name;
         if is_deleted(globals, keyspace) {
             return refused::keyspace(name)
                 .because("it was deleted while it was being restored")
@@ -352,7 +352,7 @@ impl RestoreJob {
 
     /// Returns the error for a keyspace whose name is already taken.
     pub(super) fn exists_failure(&self, reason: &str) -> Failure {
-        refused::keyspace(&self.request.asked.name)
+        refused::keyspace(&self.request.request.name)
             .because(reason)
             .with("changed", "nothing")
             .remedy(format!(
@@ -365,7 +365,7 @@ impl RestoreJob {
     /// Returns the error for a keyspace that an earlier command created from the same backup, but with different flags.
     /// `how` describes the difference.
     fn other_flags_failure(&self, how: &str) -> Failure {
-        let name = &self.request.asked.name;
+        let name = &self.request.request.name;
         refused::keyspace(name)
             .because(format!("an earlier restore has created it {how}"))
             .with("changed", "nothing")
@@ -394,7 +394,7 @@ impl RestoreJob {
             machine_version,
             groups,
             ..
-        } = &self.request.asked;
+        } = &self.request.request;
         let failure = refused::keyspace(name);
         match refusal {
             KeyspaceRefusal::Exists => self.exists_failure("a keyspace with this name exists"),

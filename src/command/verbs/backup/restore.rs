@@ -203,14 +203,14 @@ impl Restore {
         let (mut nodes, mut jobs, etcd) = self.plan(from, console, globals, &mut pacer)?;
         let mut previous = None;
         for RestoreJob { request, .. } in &mut jobs {
-            request.beside = previous.replace(request.asked.name.clone());
+            request.beside = previous.replace(request.request.name.clone());
         }
         let offered_machines =
             MachineOffers::ask(&nodes.map, &nodes.globals.addresses(), globals.timeout());
         let mut existing = Vec::new();
         for job in &jobs {
             job.require_compatible(&offered_machines, &nodes)?;
-            check_options(catalog, machines, &job.request.asked, &self.options)?;
+            check_options(catalog, machines, &job.request.request, &self.options)?;
             existing.push(job.send_request(&nodes.globals, Intent::Plan)?);
         }
         let new_jobs = jobs
@@ -228,7 +228,7 @@ impl Restore {
         if let Some(EraFloor::Now(hour)) = self.above.filter(|_| !new_jobs.is_empty()) {
             hour.await_end(console, &mut pacer)?;
         }
-        let names: Vec<&str> = jobs.iter().map(|it| &*it.request.asked.name).collect();
+        let names: Vec<&str> = jobs.iter().map(|it| &*it.request.request.name).collect();
         if let Some(warning) = taken_port_warning(&nodes.map, &names, globals.deadline()) {
             console.warn(&warning);
         }
@@ -421,7 +421,7 @@ fn await_capacity(jobs: &[&RestoreJob], map: &Map, pacer: &Pacer<'_>) -> Result<
 fn require_capacity(jobs: &[&RestoreJob], map: &Map) -> Result<(), Failure> {
     let (usage, mut needs) = (Usage::of_map(map), CapacityNeeds::default());
     for job in jobs {
-        let replicas = Some(job.request.asked.replicas)
+        let replicas = Some(job.request.request.replicas)
             .filter(|it| *it > 0)
             .unwrap_or(REPLICAS_DEFAULT);
         for source in job.sources.iter().flatten() {

@@ -8,7 +8,7 @@ use crate::arguments::Arguments;
 use crate::terminal::Console;
 use clap::Parser;
 use margay_client::operator::{Claim, Claimed};
-use margay_types::{Incarnation, Index, NodeId, ProcessLife, Term};
+use margay_types::{BootId, Incarnation, Index, NodeId, Term};
 use margay_wire::admin::{
     self, BootstrapAnswer, LeaderHint, Map, MapGroup, NodeInfo, Request, read_request, write_answer,
 };
@@ -141,7 +141,7 @@ impl Node {
         NodeInfo {
             version: "0.1.0".to_owned(),
             incarnation: self.incarnation,
-            life: ProcessLife::new(1),
+            boot_id: BootId::new(1),
             formation: match &self.genesis {
                 None => Formation::Blank,
                 Some(genesis) => Formation::Member {

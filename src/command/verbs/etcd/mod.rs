@@ -179,15 +179,8 @@ pub(super) fn open(
         settings.timeout = globals.timeout.unwrap_or(settings.timeout);
         match Door::connect(settings) {
             // Retry, because the node that answered may not have learned of the new keyspace yet.
-            Err(ClientError::NoKeyspace(name)) if name == keyspace && deadline.pause(PAUSE) => {}
-            // `NoKeyspace` also means that the keyspace is unusable. For example, a custom server binary may have
-            // replaced the built-in state machine `kv` with its own.
-            Err(error @ ClientError::NoKeyspace(_)) => {
-                return Err(Failure::new(Code::DoorWithoutStore)
-                    .with("keyspace", keyspace)
-                    .with("reason", error)
-                    .remedy("a server of your own must leave the name `kv` to the ready machine"));
-            }
+            Err(ClientError::NoKeyspace(_)) if deadline.pause(PAUSE) => {}
+            Err(error) if is_unusable(&error) => return Err(unusable_failure(keyspace, &error)),
             Err(ClientError::Refused(Refusal::DENIED)) => {
                 return Err(Failure::new(Code::AccessDenied)
                     .with("keyspace", keyspace)
@@ -200,6 +193,25 @@ pub(super) fn open(
             door => return door.map_err(|error| client_failure(&endpoints, error)),
         }
     }
+}
+
+/// Returns whether `error` means that a door cannot serve the keyspace. For example, a custom server binary may have
+/// replaced the built-in state machine `kv` with its own.
+const fn is_unusable(error: &ClientError) -> bool {
+    matches!(
+        error,
+        ClientError::NoKeyspace(_)
+            | ClientError::OtherMachine { .. }
+            | ClientError::Spread(_)
+            | ClientError::BadAnswer(_)
+    )
+}
+
+fn unusable_failure(keyspace: &str, error: &ClientError) -> Failure {
+    Failure::new(Code::DoorWithoutStore)
+        .with("keyspace", keyspace)
+        .with("reason", error)
+        .remedy("a server of your own must leave the name `kv` to the ready machine")
 }
 
 /// Converts the I/O error that ended a door's serving loop into a failure.

@@ -207,11 +207,10 @@ pub(super) fn reject_stray_copy(
             .remedy("start the node with its own data directory")
             .remedy("to use that machine as another node, format a new directory there"));
     }
-    // Two different addresses may lead to the same process. So compare the field `life`, which is new at each process
-    // start.
+    // Two different addresses may lead to the same process. So compare the boot id, which is new at each process start.
     let is_duplicate = |other: NodeInfo| {
         other.incarnation == info.incarnation
-            && other.life != info.life
+            && other.boot_id != info.boot_id
             && other.formation != Formation::Blank
     };
     if row.address != address && node_info(&row.address, PROBE_TIMEOUT).is_ok_and(is_duplicate) {

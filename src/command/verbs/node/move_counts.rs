@@ -143,13 +143,13 @@ fn await_rollback_check(address: &str) {
     std::thread::sleep(ROLLBACK_CHECK_DELAY);
 }
 
-/// Makes the moved node itself adopt the move count of `row`. The request names the node's current process (`life`), so
-/// that no other copy can adopt the count. Returns `None` if the node's version or the cluster's version does not
+/// Makes the moved node itself adopt the move count of `row`. The request names the node's current process (`boot_id`),
+/// so that no other copy can adopt the count. Returns `None` if the node's version or the cluster's version does not
 /// support move counts.
 fn adopt_count(globals: &Globals, row: &NodeRow) -> Result<Option<ConfirmedMove>, Failure> {
     let confirmed = ConfirmedMove::new(
         row.incarnation,
-        fetch_node_info(globals, &row.address)?.life,
+        fetch_node_info(globals, &row.address)?.boot_id,
         row.move_count,
     );
     let request = MovesConfirm(vec![confirmed]);

@@ -1,12 +1,13 @@
 //! What `recover` makes of the answers of the nodes.
 
 use super::report::{Report, Summary};
+use core::assert_matches;
 use margay_engine::admin::recovery::{
     Choice, GroupSurvivors, KeptEntryStatus, Nodes, RecoveryOptions,
 };
 use margay_types::{Ballot, GroupId, History, Index, NodeId, ReplicaNumber, Term};
-use margay_wire::admin::RemainsState::{self, Forgot, Whole};
-use margay_wire::admin::{LogEnd, Remains, Survivor};
+use margay_wire::admin::ReplicaCondition::{self, Forgot, Whole};
+use margay_wire::admin::{LogEnd, ReplicaState, Survivor};
 
 fn voters(voters: &[(u16, u16)]) -> Vec<(ReplicaNumber, NodeId)> {
     let pair = |(number, node): &(u16, u16)| (ReplicaNumber::new(*number), NodeId::new(*node));
@@ -14,9 +15,9 @@ fn voters(voters: &[(u16, u16)]) -> Vec<(ReplicaNumber, NodeId)> {
 }
 
 /// One of the voters 1, 2 and 3, which has committed its whole log.
-fn replica(node: u16, state: RemainsState, last: u64) -> Survivor {
+fn replica(node: u16, state: ReplicaCondition, last: u64) -> Survivor {
     let (term, index) = (Term::new(2), Index::new(last));
-    Survivor::from(Remains {
+    Survivor::from(ReplicaState {
         node: NodeId::new(node),
         replica: Some(ReplicaNumber::new(node)),
         state,
@@ -278,10 +279,7 @@ fn lost_entries_are_named_and_given_up_only_on_the_word_of_the_operator() {
         refused.to_string().contains("--lose-committed"),
         "{refused}"
     );
-    assert!(matches!(
-        losing().choose(&survivors, &nodes),
-        Ok(Choice::Keep(..))
-    ));
+    assert_matches!(losing().choose(&survivors, &nodes), Ok(Choice::Keep(..)));
     let steps = survivors.steps_to_keep(NodeId::new(3), LogEnd::default());
     assert_eq!(
         Vec::from_iter(steps.iter().map(|it| it.0.number())),

@@ -29,7 +29,7 @@ const CREATION_TIMEOUT: Duration = Duration::from_secs(2);
 /// working.
 fn tls_failure(error: OperatorError) -> Option<Failure> {
     let failure = endpoint_failure(error);
-    let remedy = "a node runs there, so it is not lost: mend its TLS, or stop it";
+    let remedy = "a node runs there, so it is not lost: repair its TLS, or stop it";
     (failure.code() == Code::TlsRefused).then(|| failure.remedy(remedy))
 }
 

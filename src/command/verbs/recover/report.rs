@@ -12,7 +12,7 @@ use margay_engine::admin::recovery::{
     GroupSurvivors, Nodes, RESTORE_FIRST, claims_leadership, lost_flag,
 };
 use margay_types::{GroupId, Index, NodeId, ReplicaNumber};
-use margay_wire::admin::{RemainsState, Survivor};
+use margay_wire::admin::{ReplicaCondition, Survivor};
 use serde::{Serialize, Serializer};
 use std::collections::BTreeSet;
 
@@ -92,10 +92,10 @@ impl Replica {
             address: nodes.up.get(&remains.node).cloned().unwrap_or_default(),
             replica: remains.replica,
             state: match remains.state {
-                RemainsState::Whole => "whole",
-                RemainsState::Forgot => "forgot",
-                RemainsState::Split => "split",
-                RemainsState::Damaged => "damaged",
+                ReplicaCondition::Whole => "whole",
+                ReplicaCondition::Forgot => "forgot",
+                ReplicaCondition::Split => "split",
+                ReplicaCondition::Damaged => "damaged",
             },
             last: remains.last.index.number(),
             last_term: remains.last.term.number(),
@@ -327,7 +327,7 @@ fn advice_when_stuck(survivors: &GroupSurvivors, nodes: &Nodes) -> String {
     let mut preface = String::new();
     if survivors
         .current()
-        .any(|it| it.remains.state == RemainsState::Damaged)
+        .any(|it| it.remains.state == ReplicaCondition::Damaged)
     {
         preface +=
             "Damaged replicas repair each other within seconds, if they can: look again first.\n";

@@ -8,7 +8,7 @@ use margay_engine::admin::recovery::{GroupSurvivors, KeptEntryStatus, LostEntrie
 use margay_engine::codes::Failure;
 use margay_types::{GroupId, NodeId, Stamp};
 use margay_wire::admin::{
-    KeptRequest, RecoverStep, RecoveryAction, RecoveryAnswer, RemainsState, ReplicaRecovered,
+    KeptRequest, RecoverStep, RecoveryAction, RecoveryAnswer, ReplicaCondition, ReplicaRecovered,
     Survivor,
 };
 use std::collections::BTreeMap;
@@ -130,7 +130,7 @@ fn ask_replica(
     runner: &Runner<'_>,
 ) -> Result<(NodeId, KeptEntryStatus), Failure> {
     let remains = &replica.remains;
-    if remains.state == RemainsState::Damaged {
+    if remains.state == ReplicaCondition::Damaged {
         return Ok((remains.node, KeptEntryStatus::default()));
     }
     let address = runner

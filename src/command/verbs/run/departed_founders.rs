@@ -17,7 +17,7 @@ use margay_client::operator::{Deadline, Line, Socket, resolve};
 use margay_types::ShardId;
 use margay_wire::admin::{KnownNodes, KnownNodesRequest, NodeEnd, NodeTable, ServiceStateRequest};
 use margay_wire::hello::HELLO_BYTES;
-use margay_wire::peer::NodeWord;
+use margay_wire::peer::NodeMessage;
 use margay_wire::{Checksums, Code, FRAME_BYTES_MAX, Hello, HelloKind};
 use std::error::Error;
 use std::io::{self, Read, Write};
@@ -110,7 +110,7 @@ fn send_table(address: &str, copy: &KnownNodes, table: NodeTable) -> Result<(), 
     socket.read_exact(&mut answer)?;
     let answer = Hello::decode(&answer)?;
     if answer.refusal == Some(Code::UnknownPeer) {
-        let mut frame = NodeWord::Table(table).frame();
+        let mut frame = NodeMessage::Table(table).frame();
         if Checksums::are_known_by(&answer) {
             Checksums::default().add(&mut frame);
         }

@@ -10,7 +10,7 @@
 //! * A replica's *history* lists the forced recoveries that its group has been through.
 //! * A *stamp* distinguishes groups to which group 0 gave the same id, which can happen after group 0 has lost entries.
 //! * A new replica is *filled* once it has caught up, which means that it has the entry that made it a member.
-//! * A replica is *intact* (`RemainsState::Whole`) if it is undamaged, has forgotten nothing, and has not diverged.
+//! * A replica is *intact* (`ReplicaCondition::Whole`) if it is undamaged, has forgotten nothing, and has not diverged.
 //! * A replica that is *set aside* keeps its data, but takes no part in its group.
 //! * *Lost entries* are log entries that a state machine retains as part of its state, but can no longer read. They
 //!   stop that machine.
@@ -18,7 +18,7 @@
 use super::lost_entries::LostEntries;
 use super::nodes::Nodes;
 use margay_types::{GroupId, NodeId, ReplicaNumber, Stamp};
-use margay_wire::admin::{LogEnd, RecoverStep, Remains, RemainsState, Survivor};
+use margay_wire::admin::{LogEnd, RecoverStep, ReplicaCondition, ReplicaState, Survivor};
 use std::collections::BTreeSet;
 
 /// The replicas of one group that were found on the reachable nodes.
@@ -114,7 +114,7 @@ impl GroupSurvivors {
 
     /// Returns the report of the current replica with the newest log, preferring replicas that know the voters. This
     /// report is the best source for the group's membership.
-    fn newest(&self) -> Option<&Remains> {
+    fn newest(&self) -> Option<&ReplicaState> {
         let remains = self.current().map(|it| &it.remains);
         remains.max_by_key(|it| (!it.voters.is_empty(), it.last))
     }
@@ -128,8 +128,9 @@ impl GroupSurvivors {
     /// Returns whether replicas were found, but each is an intact new replica that never caught up with its group, and
     /// is set aside (takes no part in the group).
     pub fn has_only_unfilled(&self) -> bool {
-        let is_new =
-            |it: &Survivor| it.is_aside && !it.is_filled && it.remains.state == RemainsState::Whole;
+        let is_new = |it: &Survivor| {
+            it.is_aside && !it.is_filled && it.remains.state == ReplicaCondition::Whole
+        };
         !self.replicas.is_empty() && self.replicas.iter().all(is_new)
     }
 
@@ -215,7 +216,7 @@ impl GroupSurvivors {
     ) -> impl Iterator<Item = NodeId> + 'a {
         let remains = self.current().map(|it| &it.remains);
         remains
-            .filter(|it| it.state == RemainsState::Whole && is_voter_in(it, voters))
+            .filter(|it| it.state == ReplicaCondition::Whole && is_voter_in(it, voters))
             .map(|it| it.node)
     }
 
@@ -298,7 +299,7 @@ impl GroupSurvivors {
         let committed = candidates().map(|it| it.committed.index).max()?;
         let complete = candidates().filter(|it| it.remains.last.index >= committed);
         complete.max_by_key(|it| {
-            let is_intact = it.remains.state == RemainsState::Whole;
+            let is_intact = it.remains.state == ReplicaCondition::Whole;
             let has_no_other_holder = self.lost_entries.holders(it.remains.node).is_empty();
             (
                 has_no_other_holder,
@@ -318,7 +319,7 @@ impl GroupSurvivors {
         let kept = self.best().map(|it| it.remains.last);
         let will_work = |it: &&Survivor| match self.is_stuck() {
             true => Some(it.remains.last) == kept,
-            false => it.remains.state == RemainsState::Whole && !it.is_aside,
+            false => it.remains.state == ReplicaCondition::Whole && !it.is_aside,
         };
         let working = self.current().filter(will_work);
         working.map(|it| it.remains.node).collect()
@@ -361,13 +362,13 @@ impl GroupSurvivors {
 }
 
 /// Returns whether the replica that sent the report `remains` believes that it is the leader.
-pub fn claims_leadership(remains: &Remains) -> bool {
+pub fn claims_leadership(remains: &ReplicaState) -> bool {
     remains.leader.is_some() && remains.leader == remains.replica
 }
 
 /// Returns whether the replica that sent `remains` is one of `voters`. If the report has no replica number, only the
 /// node is compared.
-fn is_voter_in(remains: &Remains, voters: &[(ReplicaNumber, NodeId)]) -> bool {
+fn is_voter_in(remains: &ReplicaState, voters: &[(ReplicaNumber, NodeId)]) -> bool {
     let is_same_replica = |(replica, node): &(ReplicaNumber, NodeId)| {
         *node == remains.node && remains.replica.is_none_or(|own| own == *replica)
     };

@@ -102,16 +102,6 @@ pub(super) const SHARD_FAILED: Explanation = Explanation {
     concerns: &["margay run", "margay status"],
 };
 
-pub(super) const BUFFERS_NOT_REGISTERED: Explanation = Explanation {
-    meaning: "A node of an earlier release could not register the buffers of its log, because the limit of locked \
-              memory is too low. This version registers none, and does not raise this code.",
-    danger: "None for data, and hardly any for speed.",
-    done: "The node continues with ordinary memory. Writes are just as durable.",
-    remedy: "Upgrade the node, or set LimitMEMLOCK=infinity for its service.",
-    avoid: "Do not restart nodes in the middle of the night for this.",
-    concerns: &["LimitMEMLOCK=", "margay run"],
-};
-
 pub(super) const STOP_TOO_LONG: Explanation = Explanation {
     meaning: "The node was told to stop, but a shard was not ready after ten seconds, or an operation on the disk \
               never completed. Margay stopped waiting for it. A shard that hangs, for example in a state machine that \

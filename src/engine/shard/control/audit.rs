@@ -88,7 +88,7 @@ impl Audit {
             return;
         }
         let mut query = AuditStored::default();
-        query.life = system.context.facts.boot_id;
+        query.boot_id = system.context.facts.boot_id;
         let last_stored = system.ask(&query).unwrap_or(0);
         self.waiting.retain(|it| it.id.1 > last_stored);
         self.record_drop_count(system.context);

@@ -18,7 +18,7 @@ use crate::storage::node_manifest::{LogListing, NodeManifest};
 use crate::storage::recovery::{self, Peers, RecoveryError, RecoveryOptions};
 use crate::storage::segment::log_directory;
 use crate::storage::{Disk, Log, LogOptions, StorageError, format_log};
-use margay_types::{ProcessLife, ShardId};
+use margay_types::{BootId, ShardId};
 use std::io;
 use std::path::Path;
 
@@ -50,7 +50,7 @@ pub enum BootError {
 #[derive(Clone, Copy, Debug)]
 pub struct Process {
     /// The id that distinguishes this run of the process from all other runs on this node.
-    pub boot_id: ProcessLife,
+    pub boot_id: BootId,
     /// The number of shards that the process runs.
     pub shard_count: u16,
     /// A random number that is known only to this node. It makes the headers of new logs unguessable.

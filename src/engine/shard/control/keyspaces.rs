@@ -20,8 +20,8 @@ use margay_wire::admin::backup::{KeyspaceRestore, KeyspaceRestored, RestorePlace
 use margay_wire::admin::backup_times::{BackupFinished, BackupTimesRequest, LastBackup};
 use margay_wire::admin::placement::{KeyspacePlace, KeyspacePlaceSpread};
 use margay_wire::admin::system::{
-    BirthSettings, Creations, Directory, KeyspaceFound, KeyspaceFoundSpread, MachinesRaise,
-    SystemQuery,
+    CreateSpreadWithSettings, CreateWithSettings, Creations, Directory, InitialSettings,
+    MachinesRaise, SystemQuery,
 };
 use margay_wire::admin::{
     Intent, KeyspaceCreate, KeyspaceCreateSpread, KeyspaceCreated, KeyspaceDelete, KeyspaceDeleted,
@@ -34,10 +34,10 @@ use margay_wire::refusal::Refusal;
 enum CreationCommand {
     /// The command names the members of each group, which this leader has chosen. It names none if the keyspace already
     /// exists.
-    Placed(KeyspacePlace),
+    NodeReplacement(KeyspacePlace),
     /// The command names no members, and the machine of group 0 puts each group on consecutive nodes. Used before
-    /// `Rules::MEMBERS`. `KeyspaceFound` ("to found a keyspace") holds the request and the groups' settings.
-    Consecutive(KeyspaceFound),
+    /// `Rules::MEMBERS`. `CreateWithSettings` ("to found a keyspace") holds the request and the groups' settings.
+    Consecutive(CreateWithSettings),
 }
 
 /// Proposes the creation of a keyspace to group 0. The answer is sent when the entry is applied, or at once if this
@@ -49,9 +49,9 @@ pub(crate) fn create<S: Environment>(
     request: KeyspaceCreate,
 ) -> Result<(), Refusal> {
     match plan_creation(system, changes, request)? {
-        Ok(CreationCommand::Placed(command)) => system.propose(Some(to), &command),
+        Ok(CreationCommand::NodeReplacement(command)) => system.propose(Some(to), &command),
         Ok(CreationCommand::Consecutive(found)) if system.context.rules() == Rules::FIRST => {
-            system.propose(Some(to), &found.asked)
+            system.propose(Some(to), &found.request)
         }
         Ok(CreationCommand::Consecutive(found)) => system.propose(Some(to), &found),
         Err(refusal) => system
@@ -66,10 +66,7 @@ pub(crate) fn create_spread<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     changes: &mut Changes,
     to: Requester,
-    KeyspaceCreateSpread {
-        asked: request,
-        spread,
-    }: KeyspaceCreateSpread,
+    KeyspaceCreateSpread { request, spread }: KeyspaceCreateSpread,
 ) -> Result<(), Refusal> {
     let Spread::Even = spread;
     system.require_leader()?;
@@ -77,11 +74,11 @@ pub(crate) fn create_spread<S: Environment>(
         SpreadCreated::RulesNeeded(Rules::SLOTS)
     } else {
         match plan_creation(system, changes, request)? {
-            Ok(CreationCommand::Placed(command)) => {
+            Ok(CreationCommand::NodeReplacement(command)) => {
                 return system.propose(Some(to), &KeyspacePlaceSpread(command));
             }
             Ok(CreationCommand::Consecutive(found)) => {
-                return system.propose(Some(to), &KeyspaceFoundSpread(found));
+                return system.propose(Some(to), &CreateSpreadWithSettings(found));
             }
             Err(refusal) => SpreadCreated::Answered(KeyspaceCreated::Refused(refusal)),
         }
@@ -100,13 +97,13 @@ pub(crate) fn restore<S: Environment>(
     restore: KeyspaceRestore,
 ) -> Result<(), Refusal> {
     system.require_leader()?;
-    if restore.states.len() != restore.asked.groups as usize {
+    if restore.states.len() != restore.request.groups as usize {
         return Err(Refusal::BadRequest);
     }
     let refused = |refusal| KeyspaceRestored::Answered(KeyspaceCreated::Refused(refusal));
     let answer = match (
         system.ask(&restore)?,
-        restored_settings(system.context, &restore.asked),
+        restored_settings(system.context, &restore.request),
     ) {
         _ if system.context.rules() < Rules::RESTORING => {
             KeyspaceRestored::RulesNeeded(Rules::RESTORING)
@@ -115,14 +112,8 @@ pub(crate) fn restore<S: Environment>(
         (None, Err(refusal)) => refused(refusal),
         (None, Ok(_)) if restore.intent != Intent::Begin => KeyspaceRestored::Possible,
         (None, Ok(settings)) => {
-            let request = restore.asked.clone();
-            match changes.place_keyspace(
-                system,
-                KeyspaceFound {
-                    asked: request,
-                    settings,
-                },
-            )? {
+            let request = restore.request.clone();
+            match changes.place_keyspace(system, CreateWithSettings { request, settings })? {
                 Ok(command) => {
                     return system.propose(Some(to), &RestorePlace::new(command, restore));
                 }
@@ -216,19 +207,16 @@ fn plan_creation<S: Environment>(
     {
         return Ok(Err(KeyspaceRefusal::Exists));
     }
-    let found = KeyspaceFound {
-        asked: request,
-        settings,
-    };
+    let found = CreateWithSettings { request, settings };
     if system.context.rules() >= Rules::MEMBERS {
         return Ok(match existing {
-            Some(_) => Ok(CreationCommand::Placed(KeyspacePlace::new(
+            Some(_) => Ok(CreationCommand::NodeReplacement(KeyspacePlace::new(
                 found,
                 Ballot::default(),
             ))),
             None => changes
                 .place_keyspace(system, found)?
-                .map(CreationCommand::Placed),
+                .map(CreationCommand::NodeReplacement),
         });
     }
     let log = &system.context.log;
@@ -239,8 +227,8 @@ fn plan_creation<S: Environment>(
     let max = u32::try_from(free_slots).unwrap_or(u32::MAX);
     let checked = match existing {
         Some(_) => Ok(()),
-        None if found.asked.groups > max => Err(KeyspaceRefusal::BadGroupCount { max }),
-        None => changes::check_consecutive_placement(system, &found.asked)?,
+        None if found.request.groups > max => Err(KeyspaceRefusal::BadGroupCount { max }),
+        None => changes::check_consecutive_placement(system, &found.request)?,
     };
     Ok(checked.map(|()| CreationCommand::Consecutive(found)))
 }
@@ -339,7 +327,7 @@ pub(crate) fn details<S: Environment>(
     let Some(keyspace) = list.keyspaces.into_iter().find(|it| it.name == *name) else {
         return Ok(None);
     };
-    let initial = BirthSettings {
+    let initial = InitialSettings {
         keyspace: name.clone(),
     };
     let initial = system.ask(&initial)?;

@@ -1,7 +1,7 @@
 //! Decides which process a shard admits as a peer when two processes (*twins*) claim to be the same node.
 //!
 //! Twins arise when a data directory is copied and both copies are started. If both took part, the node could vote
-//! twice in one term. Each process has its own *boot id* (`ProcessLife`), and sends it in its *hello* (the handshake of
+//! twice in one term. Each process has its own *boot id* (`BootId`), and sends it in its *hello* (the handshake of
 //! a connection). The hello also has a *move count*: how many times an operator has moved the directory to a new
 //! address.
 //!
@@ -37,8 +37,7 @@ use crate::shard::parts::reason::reason;
 use crate::shard::parts::{Environment, Notice, PeerId};
 use crate::shard::replica::ShardContext;
 use margay_types::mutant::{self, Mutant};
-use margay_types::{NodeId, ProcessLife};
-use margay_wire::AnyCode;
+use margay_types::{BootId, NodeId};
 use margay_wire::admin::{HealthReason, NodeRow};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -57,18 +56,18 @@ const COPIES_MAX: usize = 8;
 const REFUSED_MAX: usize = 256;
 
 /// The placeholder boot id under which `on_recovered_copy` records all its refusals for one node.
-const RECOVERED_COPY: ProcessLife = ProcessLife::new(0);
+const RECOVERED_COPY: BootId = BootId::new(0);
 
 /// A shard's records of the peer processes that it has admitted or refused.
 #[derive(Debug, Default)]
 pub(crate) struct Twins {
     peers: BTreeMap<PeerId, AdmittedProcess>,
-    refused: BTreeMap<(NodeId, ProcessLife), RefusedProcess>,
+    refused: BTreeMap<(NodeId, BootId), RefusedProcess>,
     /// The known copies of each node, oldest first. A process is a known copy if a different process has answered at
     /// the node's address.
-    copies: BTreeMap<NodeId, Vec<ProcessLife>>,
+    copies: BTreeMap<NodeId, Vec<BootId>>,
     /// For each probed node, the process that last answered at the node's address.
-    answering: BTreeMap<NodeId, ProcessLife>,
+    answering: BTreeMap<NodeId, BootId>,
     /// The given-up nodes that still answer probes. Maps the address of each to the ticks of its first and last answer.
     given_up: BTreeMap<String, (u64, u64)>,
 }
@@ -76,7 +75,7 @@ pub(crate) struct Twins {
 /// A process that asks to be admitted as a peer.
 #[derive(Clone, Copy)]
 pub(crate) struct Caller {
-    boot_id: ProcessLife,
+    boot_id: BootId,
     /// The move count in the process's hello.
     move_count: u32,
     /// The result of `nodes::is_suspect`: the process claims a move or a forced recovery that this node does not know,
@@ -85,7 +84,7 @@ pub(crate) struct Caller {
 }
 
 impl Caller {
-    pub(crate) const fn new(boot_id: ProcessLife, move_count: u32, is_suspect: bool) -> Self {
+    pub(crate) const fn new(boot_id: BootId, move_count: u32, is_suspect: bool) -> Self {
         Self {
             boot_id,
             move_count,
@@ -97,7 +96,7 @@ impl Caller {
 /// The process that was last admitted for one shard of a peer node.
 #[derive(Debug, Default)]
 struct AdmittedProcess {
-    boot_id: Option<ProcessLife>,
+    boot_id: Option<BootId>,
     /// The move count in the process's hello.
     move_count: u32,
 }
@@ -126,14 +125,14 @@ impl Twins {
             move_count,
             is_suspect,
         }: Caller,
-    ) -> Result<(), AnyCode> {
+    ) -> Result<(), margay_wire::Code> {
         let node = peer.node;
         if move_count < context.nodes.confirmed_moves(node) {
             let text = format!(
                 "a data directory from which node {node} was moved away was started, and is refused"
             );
             self.refuse(context, node, boot_id, |_| Some(text));
-            return Err(AnyCode::MovedAway);
+            return Err(margay_wire::Code::MovedAway);
         }
         if self.is_copy(node, boot_id) {
             let text = match context.peers.node_heard_tick(node) {
@@ -141,7 +140,7 @@ impl Twins {
                 None => format!("a copy of node {node} is refused, and the node itself is silent"),
             };
             self.refuse(context, node, boot_id, |_| Some(text));
-            return Err(AnyCode::TwinConnected);
+            return Err(margay_wire::Code::TwinConnected);
         }
         let admitted = self.peers.entry(peer).or_default();
         if is_suspect
@@ -157,7 +156,7 @@ impl Twins {
             self.refuse(context, node, boot_id, |first_tick| {
                 is_late(tick, first_tick).then_some(text)
             });
-            return Err(AnyCode::TwinConnected);
+            return Err(margay_wire::Code::TwinConnected);
         }
         let timeout_ticks = u64::from(context.timing.options().election_ticks_max.number());
         if let Some(heard_tick) = context.peers.link_heard_tick(peer)
@@ -171,7 +170,7 @@ impl Twins {
             self.refuse(context, node, boot_id, |first_tick| {
                 are_both_alive(first_tick).then(|| twin_warning(node))
             });
-            return Err(AnyCode::TwinConnected);
+            return Err(margay_wire::Code::TwinConnected);
         }
         admitted.move_count = move_count;
         admitted.boot_id = Some(boot_id);
@@ -198,7 +197,7 @@ impl Twins {
         &mut self,
         context: &mut ShardContext<S>,
         node: NodeId,
-        boot_id: ProcessLife,
+        boot_id: BootId,
         text: impl FnOnce(u64) -> Option<String>,
     ) {
         let tick = context.alarms.tick();
@@ -240,7 +239,7 @@ impl Twins {
         &mut self,
         context: &ShardContext<S>,
         node: NodeId,
-        boot_id: ProcessLife,
+        boot_id: BootId,
     ) {
         self.answering.insert(node, boot_id);
         let admitted = self.peers.iter().filter(|(peer, _)| peer.node == node);
@@ -248,7 +247,7 @@ impl Twins {
         let refused = self
             .recent_refusals(context)
             .filter(|((it, _), _)| *it == node);
-        let refused: Vec<ProcessLife> = refused.map(|((_, boot_id), _)| *boot_id).collect();
+        let refused: Vec<BootId> = refused.map(|((_, boot_id), _)| *boot_id).collect();
         let copies = self.copies.entry(node).or_default();
         for other in admitted.chain(refused) {
             copies.retain(|it| *it != other);
@@ -268,7 +267,7 @@ impl Twins {
             .1 = tick;
     }
 
-    fn is_copy(&self, node: NodeId, boot_id: ProcessLife) -> bool {
+    fn is_copy(&self, node: NodeId, boot_id: BootId) -> bool {
         self.copies
             .get(&node)
             .is_some_and(|it| it.contains(&boot_id))
@@ -318,7 +317,7 @@ reason(context.facts.shard, Code::NodeGone, None, text) });
     fn recent_refusals<S: Environment>(
         &self,
         context: &ShardContext<S>,
-    ) -> impl Iterator<Item = (&(NodeId, ProcessLife), &RefusedProcess)> {
+    ) -> impl Iterator<Item = (&(NodeId, BootId), &RefusedProcess)> {
         let tick = context.alarms.tick();
         self.refused
             .iter()

@@ -1,7 +1,7 @@
 //! The identity and the local settings of a node, which each of its shards gets at startup.
 
 use margay_raft::Options;
-use margay_types::{Incarnation, ProcessLife, ShardId, Ticks};
+use margay_types::{BootId, Incarnation, ShardId, Ticks};
 use margay_wire::admin::{Durability, IoReport, IoSettings, Services, is_elsewhere};
 
 /// The identity and the local settings of a node, as given to one of its shards. They are known before the node belongs
@@ -11,7 +11,7 @@ pub struct NodeFacts {
     /// The identity of the node's data directory.
     pub incarnation: Incarnation,
     /// The id of this run of the node's process, which is new after each start. It is not the kernel's boot id.
-    pub boot_id: ProcessLife,
+    pub boot_id: BootId,
     /// The `host:port` that the node listens on.
     pub address: String,
     /// The version of the node's binary.

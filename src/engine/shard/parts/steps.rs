@@ -7,7 +7,7 @@
 //! Each step then starts soon after the previous one, and a group with little data is changed in a few round trips.
 
 use margay_types::{GroupId, NodeId};
-use margay_wire::peer::StepWord;
+use margay_wire::peer::StepMessage;
 use std::collections::BTreeMap;
 
 /// The queued messages and the hurried groups of a shard's membership changes.
@@ -15,18 +15,18 @@ use std::collections::BTreeMap;
 pub(crate) struct PendingSteps {
     /// The messages to send at the end of the turn, each with its destination. `None` stands for the leader of group 0,
     /// the cluster's metadata group.
-    outgoing: Vec<(Option<NodeId>, StepWord)>,
+    outgoing: Vec<(Option<NodeId>, StepMessage)>,
     /// The groups to poll in every tick, each with the tick at which the polling ends at the latest.
     hurried: BTreeMap<GroupId, u64>,
 }
 
 impl PendingSteps {
-    pub(crate) fn queue_message(&mut self, to: Option<NodeId>, message: StepWord) {
+    pub(crate) fn queue_message(&mut self, to: Option<NodeId>, message: StepMessage) {
         self.outgoing.push((to, message));
     }
 
     #[inline]
-    pub(crate) fn take_outgoing(&mut self) -> Option<Vec<(Option<NodeId>, StepWord)>> {
+    pub(crate) fn take_outgoing(&mut self) -> Option<Vec<(Option<NodeId>, StepMessage)>> {
         (!self.outgoing.is_empty()).then(|| std::mem::take(&mut self.outgoing))
     }
 

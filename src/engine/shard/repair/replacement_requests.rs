@@ -2,8 +2,8 @@
 //!
 //! A replica that lacks only log entries first tries to fetch them (see `missing_entries`). If it has lost other data,
 //! or no member has the entries, it must be replaced. A damaged replica takes no part in Raft, so its shard sends the
-//! request (a `Plea`) on its behalf, once a second. The leader starts the replacement if it has not heard from the
-//! damaged replica for an election timeout, and the other voters are a quorum.
+//! request (a `RepairRequest`) on its behalf, once a second. The leader starts the replacement if it has not heard from
+//! the damaged replica for an election timeout, and the other voters are a quorum.
 //!
 //! The new replica gets a new replica number, so it does not matter which votes or entries the old one has lost. If too
 //! few other replicas are intact, the damaged replica is left as it is, because it may have entries that they lack.
@@ -17,7 +17,7 @@ use crate::shard::parts::{Environment, PeerId};
 use crate::shard::repair::Repairs;
 use crate::shard::replica::{Groups, ShardContext};
 use margay_types::Rules;
-use margay_wire::peer::{Plea, pleas};
+use margay_wire::peer::{RepairRequest, repair_requests};
 
 /// The interval between two rounds of requests, in ticks of 10 ms.
 const REQUEST_TICKS: u64 = 100;
@@ -36,11 +36,13 @@ impl Repairs {
     /// marked as outdated again when their groups next send them a message.
     fn request_for_outdated<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let groups = std::mem::take(&mut self.pending.outdated).into_iter();
-        let requests = groups.take(REPLACEMENT_REQUESTS_MAX).map(|group| Plea {
-            group,
-            replica: None,
-        });
-        let requests: Vec<Plea> = requests.collect();
+        let requests = groups
+            .take(REPLACEMENT_REQUESTS_MAX)
+            .map(|group| RepairRequest {
+                group,
+                replica: None,
+            });
+        let requests: Vec<RepairRequest> = requests.collect();
         if !requests.is_empty() {
             context
                 .peers
@@ -70,11 +72,11 @@ impl Repairs {
             .cycle()
             .skip(first)
             .take(lost.len().min(REPLACEMENT_REQUESTS_MAX));
-        let requests = requests.map(|damaged| Plea {
+        let requests = requests.map(|damaged| RepairRequest {
             group: damaged.group,
             replica: damaged.replica,
         });
-        let requests: Vec<Plea> = requests.collect();
+        let requests: Vec<RepairRequest> = requests.collect();
         if !requests.is_empty() {
             context
                 .peers
@@ -93,7 +95,9 @@ pub(crate) fn on_replacement_requests<S: Environment>(
     peer: PeerId,
     body: &[u8],
 ) {
-    let Ok(requests) = pleas(body) else { return };
+    let Ok(requests) = repair_requests(body) else {
+        return;
+    };
     for request in requests {
         if context.peers.peer_of(peer.node, request.group) == peer
             && let Some(group) = groups.get_mut(&request.group)

@@ -47,7 +47,7 @@ use margay_types::{ClusterId, GroupId, NodeId, Rules, ShardId};
 use margay_wire::admin::placement::Policies;
 use margay_wire::admin::{NodeState, Request, write_answer};
 use margay_wire::client::{Attached, Attachment as AttachmentNumber, ResponseHead};
-use margay_wire::peer::{Step, StepWord};
+use margay_wire::peer::{Step, StepMessage};
 use margay_wire::refusal::Refusal;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -341,6 +341,7 @@ impl<S: Environment> ShardContext<S> {
     /// Queues one step of a membership change for the replica on `node`, which may be this node. The response arrives
     /// later, as a separate input.
     pub(crate) fn send_step(&mut self, node: NodeId, step: Step) {
-        self.steps.queue_message(Some(node), StepWord::Step(step));
+        self.steps
+            .queue_message(Some(node), StepMessage::Step(step));
     }
 }

@@ -4,9 +4,9 @@
 //! heartbeat* per heartbeat interval. It replaces the heartbeats of all their quiescent groups.
 //!
 //! 1. A leader quiesces if it has appended nothing for a second, and its members are up to date. It announces this with
-//!    the message `RestSays::Rest`.
+//!    the message `QuiescenceBody::Quiesce`.
 //! 2. Each follower checks that it has the leader's log and no pending work. It then quiesces too, or else replies
-//!    `RestSays::Wake`.
+//!    `QuiescenceBody::Wake`.
 //! 3. A replica wakes when it gets work, such as a Raft message or a command. It also wakes when the shard heartbeats
 //!    have been missing for 3/5 of an election timeout. It treats the last shard heartbeat as the last message of the
 //!    group.
@@ -20,7 +20,7 @@ use crate::shard::replica::pressure::space::SpaceStatus;
 use crate::shard::replica::{Group, Groups, ShardContext};
 use margay_raft::Member;
 use margay_types::{GroupId, Index, NodeId, ReplicaNumber, Rules};
-use margay_wire::peer::{RestSays, RestWord, rest};
+use margay_wire::peer::{QuiescenceBody, QuiescenceMessage, quiescence_messages};
 
 /// Whether a replica is quiescent, and since when it has been idle.
 #[derive(Clone, Copy, Debug, Default)]
@@ -77,7 +77,7 @@ impl Group {
         if !is_idle || !context.try_rely_on(&nodes, group) {
             return false;
         }
-        self.send_quiescence(context, RestSays::Rest);
+        self.send_quiescence(context, QuiescenceBody::Quiesce);
         self.quiescence.is_quiescent = true;
         true
     }
@@ -101,8 +101,8 @@ impl Group {
         others.map(|member| (member.number, member.node))
     }
 
-    /// Sends `Rest` or `Wake` to each member that this replica relies on.
-    fn send_quiescence<S: Environment>(&self, context: &mut ShardContext<S>, kind: RestSays) {
+    /// Sends `Quiesce` or `Wake` to each member that this replica relies on.
+    fn send_quiescence<S: Environment>(&self, context: &mut ShardContext<S>, kind: QuiescenceBody) {
         for (to, node) in self.relied_on() {
             self.send_quiescence_to(context, to, node, kind);
         }
@@ -113,13 +113,13 @@ impl Group {
         context: &mut ShardContext<S>,
         to: ReplicaNumber,
         node: NodeId,
-        kind: RestSays,
+        kind: QuiescenceBody,
     ) {
-        let message = RestWord {
+        let message = QuiescenceMessage {
             envelope: self.routing().envelope(to),
             term: self.replica.term(),
             last: self.replica.last_index(),
-            says: kind,
+            content: kind,
         };
         context
             .peers
@@ -142,7 +142,7 @@ impl Group {
             idle_since: (self.replica.last_index(), tick),
         };
         self.replica.on_quiescence_ended();
-        self.send_quiescence(context, RestSays::Wake);
+        self.send_quiescence(context, QuiescenceBody::Wake);
         // Schedule a send, because sending also sets the alarm for the group's next Raft timeout.
         self.schedule_send(context);
     }
@@ -151,10 +151,10 @@ impl Group {
     fn on_quiescence_message<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
-        message: RestWord,
+        message: QuiescenceMessage,
         node: NodeId,
     ) {
-        if message.says == RestSays::Wake {
+        if message.content == QuiescenceBody::Wake {
             return self.advance_ticks(context);
         }
         if self.quiescence.is_quiescent {
@@ -170,7 +170,7 @@ impl Group {
             self.clear_alarm();
         } else {
             // Reply to the sender directly. `send_quiescence` would reach no member if this replica knows no leader.
-            self.send_quiescence_to(context, from, node, RestSays::Wake);
+            self.send_quiescence_to(context, from, node, QuiescenceBody::Wake);
         }
     }
 }
@@ -213,8 +213,8 @@ pub(crate) fn wake_groups_relying_on<S: Environment>(
     }
 }
 
-/// Handles a peer's shard heartbeat. Its body may also carry `Rest` and `Wake` messages for individual groups, which
-/// `rest` decodes.
+/// Handles a peer's shard heartbeat. Its body may also carry `Quiesce` and `Wake` messages for individual groups, which
+/// `quiescence_messages` decodes.
 pub(crate) fn on_shard_heartbeat<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
@@ -223,7 +223,9 @@ pub(crate) fn on_shard_heartbeat<S: Environment>(
 ) {
     let tick = context.alarms.tick();
     context.peers.on_shard_heartbeat(peer, tick);
-    let Ok(messages) = rest(body) else { return };
+    let Ok(messages) = quiescence_messages(body) else {
+        return;
+    };
     for message in messages {
         let id = message.envelope.group;
         if let Some(group) = groups.get_mut(&id)

@@ -23,7 +23,7 @@ use margay_types::{Index, ShardId};
 use margay_wire::admin::system::SpreadKeyspaces;
 use margay_wire::admin::{ClusterMap, MapFields};
 use margay_wire::client::ResponseHead;
-use margay_wire::frame::{AnyFrame, AnyKind};
+use margay_wire::frame::{Frame, FrameKind};
 use margay_wire::refusal::Refusal;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -116,7 +116,7 @@ impl MapFallback {
         &mut self,
         context: &mut ShardContext<S>,
         connection: ConnectionId,
-        frame: &AnyFrame<'_>,
+        frame: &Frame<'_>,
         bytes: &[u8],
     ) -> bool {
         let to = Requester {
@@ -124,7 +124,7 @@ impl MapFallback {
             request: frame.request,
             purpose: Purpose::Output,
         };
-        let is_held = matches!(frame.kind, AnyKind::Map | AnyKind::NodeInfo)
+        let is_held = matches!(frame.kind, FrameKind::Map | FrameKind::NodeInfo)
             && self.copy.is_some()
             && self.try_hold(to, bytes);
         if is_held && self.ping_tick.is_none() {

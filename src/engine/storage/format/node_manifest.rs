@@ -40,9 +40,7 @@
 
 use crate::limits;
 use crate::storage::format::manifest_header::{MANIFEST_HEADER_BYTES, ManifestError};
-use margay_types::{
-    Ballot, ClusterId, Incarnation, Index, NodeId, ProcessLife, Rules, Stamp, Ticks,
-};
+use margay_types::{Ballot, BootId, ClusterId, Incarnation, Index, NodeId, Rules, Stamp, Ticks};
 use zerocopy::little_endian::{U16, U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
@@ -114,7 +112,7 @@ pub struct NodeManifest {
     /// Number of the node in its cluster; 0 before it joins one.
     pub node: NodeId,
     /// The random id of the process run that wrote this manifest.
-    pub boot_id: ProcessLife,
+    pub boot_id: BootId,
     /// A counter that is reserved for changes of the shard count. This version never raises it, because a node refuses
     /// to start with a different shard count.
     pub placement_epoch: u64,
@@ -203,7 +201,7 @@ impl NodeManifest {
             cluster_name: String::new(),
             incarnation,
             node: NodeId::new(0),
-            boot_id: ProcessLife::new(0),
+            boot_id: BootId::new(0),
             placement_epoch: 0,
             shard_count: 0,
             sticky_election_timeout: Ticks::new(0),
@@ -337,7 +335,7 @@ impl NodeManifest {
             cluster_name: std::str::from_utf8(name).ok()?.to_owned(),
             incarnation: Incarnation::new(header.incarnation),
             node: NodeId::new(header.node.get()),
-            boot_id: ProcessLife::new(header.boot_id.get()),
+            boot_id: BootId::new(header.boot_id.get()),
             placement_epoch: header.placement_epoch.get(),
             shard_count: header.shard_count.get(),
             sticky_election_timeout: Ticks::new(header.sticky_election_timeout.get()),
@@ -363,7 +361,7 @@ mod tests {
             cluster_name: "prod".to_owned(),
             incarnation: Incarnation::new([0x1C; 16]),
             node: NodeId::new(2),
-            boot_id: ProcessLife::new(3),
+            boot_id: BootId::new(3),
             placement_epoch: 4,
             shard_count: 5,
             sticky_election_timeout: Ticks::new(30),

@@ -30,7 +30,7 @@
 use crate::storage::format::names::HeaderHash;
 use crate::storage::format::record::{RecordKind, RecordView};
 use margay_raft::{HardState, Position, Standing};
-use margay_types::{Incarnation, Index, ProcessLife, ReplicaNumber, Term};
+use margay_types::{BootId, Incarnation, Index, ReplicaNumber, Term};
 use zerocopy::little_endian::{U16, U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
@@ -512,7 +512,7 @@ pub struct RestartRecord {
     /// The hash of the header of the batch `last_kept`; zero if there is no such batch, or its hash is lost.
     pub last_hash: HeaderHash,
     /// The random id of this process run.
-    pub boot_id: ProcessLife,
+    pub boot_id: BootId,
     /// The number that identifies this run of the process in its batches. It is greater than the epoch of the earlier
     /// batches.
     pub recovery_epoch: u64,
@@ -547,7 +547,7 @@ impl RestartRecord {
         is_expected_kind.then(|| Self {
             last_kept: record.index().number(),
             last_hash: HeaderHash(layout.last_hash),
-            boot_id: ProcessLife::new(layout.boot_id.get()),
+            boot_id: BootId::new(layout.boot_id.get()),
             recovery_epoch: layout.recovery_epoch.get(),
         })
     }
@@ -663,7 +663,7 @@ mod tests {
         let restart = RestartRecord {
             last_kept: 1,
             last_hash: HeaderHash([0xEE; 16]),
-            boot_id: ProcessLife::new(2),
+            boot_id: BootId::new(2),
             recovery_epoch: 3,
         };
         let mut golden = vec![0xEE; 16];

@@ -3,6 +3,7 @@
 
 use super::*;
 use crate::storage::memory::index::ITEM_ACCESSES;
+use core::assert_matches;
 
 pub(super) fn pointer(log: &Log<TestDisk>, group: GroupId, chunk_count: u32) -> CheckpointPointer {
     CheckpointPointer {
@@ -24,7 +25,7 @@ pub(super) fn pointer(log: &Log<TestDisk>, group: GroupId, chunk_count: u32) -> 
 pub(super) fn restarted(disk: &TestDisk, life: u64) -> (Log<TestDisk>, Position) {
     let options = RecoveryOptions {
         log: options(),
-        boot_id: ProcessLife::new(life),
+        boot_id: BootId::new(life),
         peers: Peers::Some,
     };
     let recovered = run(recover(disk.clone(), Path::new(DIRECTORY), &options)).unwrap();
@@ -392,10 +393,10 @@ fn a_stream_that_cuts_replaces_the_log_that_was_here() {
     };
     log.write_pointer(GROUP, &stream, Index::new(90)).unwrap();
     assert_eq!(log.last(GROUP), at);
-    assert!(matches!(
+    assert_matches!(
         log.entries(GROUP, Index::new(2), Index::new(2), 1),
         EntryLookup::Absent
-    ));
+    );
     append_in(&mut log, GROUP, 5, b"new");
     settle(&mut log, &disk);
     assert_eq!(lent(&log, GROUP, 101, 101, 99), [101]);

@@ -157,7 +157,7 @@ fn segments_are_used_anew_in_the_order_of_the_log_even_when_a_read_keeps_the_old
     disk.run_tasks();
     let options = RecoveryOptions {
         log: options(),
-        boot_id: ProcessLife::new(2),
+        boot_id: BootId::new(2),
         peers: Peers::Some,
     };
     let recovered = run(recover(disk.clone(), Path::new(DIRECTORY), &options)).unwrap();
@@ -387,7 +387,7 @@ fn a_replica_takes_the_place_of_another_in_one_batch() {
     let born = |disk: &TestDisk| {
         let options = RecoveryOptions {
             log: options(),
-            boot_id: ProcessLife::new(2),
+            boot_id: BootId::new(2),
             peers: Peers::Some,
         };
         let recovered = run(recover(disk.clone(), Path::new(DIRECTORY), &options)).unwrap();

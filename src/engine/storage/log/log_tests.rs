@@ -19,8 +19,9 @@ use crate::storage::manifest::{ManifestFiles, ManifestKind};
 use crate::storage::memory::batch_cache::CachedEntries;
 use crate::storage::recovery::{Peers, RecoveryOptions, recover};
 use crate::storage::segments::filling::format_log;
+use core::assert_matches;
 use margay_raft::{EntryKind, HardState};
-use margay_types::{Incarnation, LogTime, ProcessLife, ReplicaNumber};
+use margay_types::{BootId, Incarnation, LogTime, ReplicaNumber};
 use std::path::Path;
 
 const DIRECTORY: &str = "data/log-1";
@@ -424,10 +425,10 @@ fn a_failed_and_a_short_write_are_final() {
         log.submit().unwrap();
         let write = disk.perform_write().unwrap();
         let durable = log.durable();
-        assert!(matches!(
+        assert_matches!(
             log.on_written(write.token, result),
             Err(StorageError::Write { .. })
-        ));
+        );
         assert_eq!(log.durable(), durable);
         assert!(log.submit().is_err());
         assert!(
@@ -542,10 +543,10 @@ fn old_batches_leave_memory_and_are_read_from_disk() {
         settle(&mut log, &disk);
     }
     let (first, last) = (Index::new(1), Index::new(8));
-    assert!(matches!(
+    assert_matches!(
         log.entries(GROUP, first, last, 1 << 20),
         EntryLookup::OnDisk
-    ));
+    );
     assert_eq!(lent(&log, GROUP, 8, 8, 1 << 20), [8]);
     let loaded = run(log.load(GROUP, first, last, 1 << 20)).unwrap();
     let indexes: Vec<u64> = records(&loaded.bytes)
@@ -554,10 +555,10 @@ fn old_batches_leave_memory_and_are_read_from_disk() {
     assert_eq!(indexes, [1, 2, 3, 4, 5, 6, 7, 8]);
     let bounded = run(log.load(GROUP, first, last, 7000)).unwrap();
     assert_eq!(bounded.last, Index::new(2));
-    assert!(matches!(
+    assert_matches!(
         run(log.load(GROUP, Index::new(9), Index::new(9), 1)),
         Err(StorageError::Absent { .. })
-    ));
+    );
 }
 
 /// Like the log of a leader that received one command after the other: each entry is in its own batch.
@@ -650,9 +651,7 @@ fn a_damaged_record_is_named_when_it_is_read() {
     let file = run(disk.open(&path, OpenMode::Existing)).unwrap();
     run(disk.write(&file, at as u64, Block::copy_of(b"x").as_slice())).unwrap();
     let loaded = run(log.load(GROUP, Index::new(1), bad, 9999));
-    assert!(
-        matches!(loaded, Err(StorageError::Record { group: GROUP, index, .. }) if index == bad)
-    );
+    assert_matches!(loaded, Err(StorageError::Record { group: GROUP, index, .. }) if index == bad);
 }
 
 #[path = "log_checkpoint_tests.rs"]

@@ -23,8 +23,8 @@ fn peers_find_each_other_and_notice_the_end() {
     let first = Server::start(1, config());
     let mut second = Server::start(2, config());
     introduce(&first, &second);
-    assert_eq!(first.event(), Event::PeerUp(peer(2), ProcessLife::new(2)));
-    assert_eq!(second.event(), Event::PeerUp(peer(1), ProcessLife::new(1)));
+    assert_eq!(first.event(), Event::PeerUp(peer(2), BootId::new(2)));
+    assert_eq!(second.event(), Event::PeerUp(peer(1), BootId::new(1)));
     first.visit(|core| {
         let records = Block::copy_of(&[3; 10_000]).as_slice();
         let header =
@@ -46,10 +46,10 @@ fn a_second_connection_of_a_peer_takes_the_place_of_the_first() {
     let server = Server::start(2, config());
     let wanted = peers_of(1, SocketAddr::from(([127, 0, 0, 1], 1)));
     server.visit(move |core| core.outbox.set_peers(&wanted));
-    let hello = |life| Hello {
+    let hello = |boot_id| Hello {
         sender: incarnation(1),
         receiver: incarnation(2),
-        life: ProcessLife::new(life),
+        boot_id: BootId::new(boot_id),
         from_shard: ShardId::new(0),
         to_shard: ShardId::new(0),
         shard_count: 1,
@@ -57,11 +57,11 @@ fn a_second_connection_of_a_peer_takes_the_place_of_the_first() {
     };
     let mut older = Client::stranger(server.address());
     assert_eq!(older.greet(&hello(10)).refusal, None);
-    assert_eq!(server.event(), Event::PeerUp(peer(1), ProcessLife::new(10)));
+    assert_eq!(server.event(), Event::PeerUp(peer(1), BootId::new(10)));
     let mut newer = Client::stranger(server.address());
     assert_eq!(newer.greet(&hello(11)).refusal, None);
     assert_eq!(server.event(), Event::PeerDown(peer(1)));
-    assert_eq!(server.event(), Event::PeerUp(peer(1), ProcessLife::new(11)));
+    assert_eq!(server.event(), Event::PeerUp(peer(1), BootId::new(11)));
     assert_eq!(older.end(), b"");
     drop(newer);
     assert_eq!(server.event(), Event::PeerDown(peer(1)));

@@ -6,14 +6,15 @@ use super::*;
 use crate::runtime::core_trait::{Identity, PeerHello};
 use crate::runtime::kernel::listener;
 use crate::runtime::limits::{OPERATORS_RESERVED, PEERS_RESERVED};
+use core::assert_matches;
 use margay_engine::codes;
 use margay_engine::shard::{ConnectionId, Outbox, PeerAddress, PeerId, SiblingMessage};
 use margay_engine::storage::{Block, Disk, OpenMode, Pool, WriteToken};
-use margay_types::{ClusterId, Incarnation, NodeId, ProcessLife, Rules};
+use margay_types::{BootId, ClusterId, Incarnation, NodeId, Rules};
 use margay_wire::client::Answer;
 use margay_wire::frame::FrameWriter;
 use margay_wire::hello::HELLO_BYTES;
-use margay_wire::{AnyFrame, AnyKind, Code, FrameKind, Hello, HelloKind, Refusal, Splitter};
+use margay_wire::{Code, Frame, FrameKind, Hello, HelloKind, Refusal, Splitter};
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
 use std::sync::Mutex;
@@ -27,7 +28,7 @@ const PATIENCE: Duration = Duration::from_secs(20);
 #[derive(Debug, PartialEq, Eq)]
 enum Event {
     ClientClosed,
-    PeerUp(PeerId, ProcessLife),
+    PeerUp(PeerId, BootId),
     PeerFrame(PeerId, Vec<u8>),
     PeerDown(PeerId),
     Written(WriteToken, usize),
@@ -56,7 +57,7 @@ struct Echo {
 }
 
 impl Echo {
-    fn answer(&mut self, connection: ConnectionId, frame: &AnyFrame<'_>) {
+    fn answer(&mut self, connection: ConnectionId, frame: &Frame<'_>) {
         let mut out = Vec::new();
         let mut writer = FrameWriter::begin(&mut out, FrameKind::Response, frame.request);
         writer.body().extend_from_slice(frame.body);
@@ -87,7 +88,7 @@ impl Core for Echo {
             cluster: CLUSTER,
             node: NodeId::new(self.node),
             incarnation: incarnation(self.node),
-            boot_id: ProcessLife::new(u64::from(self.node)),
+            boot_id: BootId::new(u64::from(self.node)),
             shard: self.shard,
             shard_count: self.shard_count,
             rules: Rules::FIRST,
@@ -104,20 +105,20 @@ impl Core for Echo {
 
     fn on_client_open(&mut self, _connection: ConnectionId, _hello: &Hello) {}
 
-    fn on_client_frame(&mut self, connection: ConnectionId, frame: AnyFrame<'_>) {
-        assert!(frame.kind != AnyKind::Bootstrap, "asked to panic");
+    fn on_client_frame(&mut self, connection: ConnectionId, frame: Frame<'_>) {
+        assert!(frame.kind != FrameKind::Bootstrap, "asked to panic");
         std::thread::sleep(self.frame_takes);
         self.frames += 1;
         self.most_frames = self.most_frames.max(self.frames);
-        if frame.kind == AnyKind::Query {
+        if frame.kind == FrameKind::Query {
             self.late.push((connection, frame.body.to_vec()));
             return;
         }
         self.answer(connection, &frame);
-        if frame.kind == AnyKind::Close {
+        if frame.kind == FrameKind::Close {
             self.outbox.close(connection);
         }
-        self.is_stopped |= frame.kind == AnyKind::Status;
+        self.is_stopped |= frame.kind == FrameKind::Status;
     }
 
     fn on_client_closed(&mut self, _connection: ConnectionId) {
@@ -128,7 +129,7 @@ impl Core for Echo {
         self.tell(Event::PeerUp(peer, hello.boot_id));
     }
 
-    fn on_peer_frame(&mut self, peer: PeerId, frame: AnyFrame<'_>) {
+    fn on_peer_frame(&mut self, peer: PeerId, frame: Frame<'_>) {
         self.tell(Event::PeerFrame(peer, frame.body.to_vec()));
     }
 
@@ -424,10 +425,7 @@ fn a_core_whose_ring_cannot_be_made_leaves_nobody_waiting() {
     let (tell, told) = channel();
     std::thread::spawn(move || tell.send(executor.wait().map(|_| ())));
     let ended = told.recv_timeout(PATIENCE).expect("nobody waits for ever");
-    assert!(
-        matches!(ended, Err(RuntimeError::Panicked { shard: 0, .. })),
-        "{ended:?}"
-    );
+    assert_matches!(ended, Err(RuntimeError::Panicked { shard: 0, .. }));
 }
 
 #[test]
@@ -679,7 +677,7 @@ fn a_port_in_use_is_refused_before_anything_starts() {
     let Err(error) = Executor::start(config, None, make) else {
         panic!("a second server started on {listen}");
     };
-    assert!(matches!(error, RuntimeError::PortInUse { .. }), "{error}");
+    assert_matches!(error, RuntimeError::PortInUse { .. });
 }
 
 #[test]

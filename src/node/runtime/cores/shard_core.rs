@@ -19,11 +19,11 @@ use margay_engine::shard::{
     Shard, ShardError, SiblingMessage,
 };
 use margay_engine::storage::WriteToken;
-use margay_types::{ClusterId, Incarnation, NodeId, ProcessLife, ShardId};
+use margay_types::{BootId, ClusterId, Incarnation, NodeId, ShardId};
 use margay_wire::admin::security::SecurityReport;
 use margay_wire::admin::{Formation, ServiceState};
 use margay_wire::hello::Counts;
-use margay_wire::{AnyCode, AnyFrame, Hello, HelloKind};
+use margay_wire::{Frame, Hello, HelloKind};
 use std::io;
 use std::sync::Arc;
 
@@ -183,7 +183,7 @@ impl Core for ShardCore {
         self.shard.on_client_principal(connection, principal);
     }
 
-    fn on_client_frame(&mut self, connection: ConnectionId, frame: AnyFrame<'_>) {
+    fn on_client_frame(&mut self, connection: ConnectionId, frame: Frame<'_>) {
         self.shard.on_client_frame(connection, &frame);
     }
 
@@ -194,9 +194,9 @@ impl Core for ShardCore {
     fn admit_peer(
         &mut self,
         peer: PeerId,
-        boot_id: ProcessLife,
+        boot_id: BootId,
         counts: Counts,
-    ) -> Result<(), AnyCode> {
+    ) -> Result<(), margay_wire::Code> {
         self.shard.admit_peer(peer, boot_id, counts)
     }
 
@@ -204,7 +204,7 @@ impl Core for ShardCore {
         self.shard.node_locations()
     }
 
-    fn on_probed(&mut self, incarnation: Incarnation, boot_id: ProcessLife) {
+    fn on_probed(&mut self, incarnation: Incarnation, boot_id: BootId) {
         self.shard.on_probed(incarnation, boot_id);
     }
 
@@ -225,7 +225,7 @@ impl Core for ShardCore {
         self.shard.on_peer_up(peer, hello.boot_id);
     }
 
-    fn on_peer_frame(&mut self, peer: PeerId, frame: AnyFrame<'_>) {
+    fn on_peer_frame(&mut self, peer: PeerId, frame: Frame<'_>) {
         self.shard.on_peer_frame(peer, &frame);
     }
 
@@ -237,11 +237,11 @@ impl Core for ShardCore {
         self.shard.introduction()
     }
 
-    fn on_introduction(&mut self, frame: AnyFrame<'_>) {
+    fn on_introduction(&mut self, frame: Frame<'_>) {
         self.shard.on_introduction(&frame);
     }
 
-    fn on_introduction_of_caller(&mut self, frame: AnyFrame<'_>) {
+    fn on_introduction_of_caller(&mut self, frame: Frame<'_>) {
         self.shard.on_introduction_of_caller(&frame);
     }
 

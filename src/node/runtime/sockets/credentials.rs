@@ -12,7 +12,7 @@ use crate::runtime::slots::Key;
 use margay_engine::shard::{PeerId, Principal};
 use margay_tls::Certificate;
 use margay_types::ClusterId;
-use margay_wire::code::AnyCode;
+use margay_wire::code::Code;
 use margay_wire::{Hello, HelloKind};
 
 impl Network {
@@ -34,14 +34,14 @@ impl Network {
     ///
     /// * TLS is required, and the connection has no certificate.
     /// * The sender claims to be a peer, and its certificate is not a node certificate of this cluster.
-    pub(crate) fn check_credentials(&self, key: Key, kind: HelloKind) -> Result<(), AnyCode> {
+    pub(crate) fn check_credentials(&self, key: Key, kind: HelloKind) -> Result<(), Code> {
         let Some(security) = self.security() else {
             return Ok(());
         };
         match self.certificate(key) {
-            None if security.mode == SecurityMode::Required => Err(AnyCode::TlsRequired),
+            None if security.mode == SecurityMode::Required => Err(Code::TlsRequired),
             Some(it) if kind == HelloKind::Peer && !security.is_cluster_node(it) => {
-                Err(AnyCode::NotANode)
+                Err(Code::NotANode)
             }
             Some(_) | None => Ok(()),
         }
@@ -62,7 +62,7 @@ impl Network {
     }
 
     /// Logs why a connection's credentials are refused, together with the name in its certificate.
-    pub(crate) fn log_credentials_refusal(&mut self, key: Key, code: AnyCode, now_ns: u64) {
+    pub(crate) fn log_credentials_refusal(&mut self, key: Key, code: Code, now_ns: u64) {
         let name = self.certificate(key).and_then(Certificate::name);
         let owner_note = name
             .map(|it| format!(" (it is {it}'s)"))
@@ -79,12 +79,15 @@ impl Network {
     pub(crate) fn refuse_anonymously<C: Core>(
         &mut self,
         key: Key,
-        (kind, code): (HelloKind, AnyCode),
+        (kind, code): (HelloKind, Code),
         context: &mut CoreContext<'_, C>,
     ) {
         self.log_credentials_refusal(key, code, context.now_ns);
-        let answer = Hello::of_client(kind, ClusterId::ZERO);
-        self.send_and_close(key, &answer.encode_with(Some(code)));
+        let answer = Hello {
+            refusal: Some(code),
+            ..Hello::of_client(kind, ClusterId::ZERO)
+        };
+        self.send_and_close(key, &answer.encode());
     }
 
     /// Records an admitted connection in the statistics of unencrypted connections, if the node has TLS but the

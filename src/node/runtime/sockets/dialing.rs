@@ -193,7 +193,7 @@ impl Network {
                 if self.probes.should_send_table(target) {
                     hello.to_shard = ShardId::FIRST;
                 }
-                let hello = hello.encode_counted(None, context.core.node_locations().counts);
+                let hello = hello.encode_counted(context.core.node_locations().counts);
                 self.outgoing.borrow_mut().append(key, &hello);
             }
             (Ok(()), None) => self.close(key, context),

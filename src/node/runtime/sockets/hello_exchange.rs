@@ -3,8 +3,8 @@
 //! * A *shard* is one of a node's event loop threads. `context.core` is this shard's logic.
 //! * A *peer* is a shard of another node.
 //! * The *hello* is the first message that each side sends. It names the sender's cluster and protocol versions. A
-//!   node's hello also identifies its data directory (its `incarnation`) and the current run of its process (`life` in
-//!   a hello, `boot_id` elsewhere). The answering hello may carry a refusal code.
+//!   node's hello also identifies its data directory (its `incarnation`) and the current run of its process (its
+//!   `boot_id`). The answering hello may carry a refusal code.
 //! * A hello's `Counts` say how often its node has moved to a new address, and how many forced recoveries from a lost
 //!   quorum it knows of.
 //! * The *table of nodes* is the cluster's list of members and addresses.
@@ -25,7 +25,6 @@ use crate::runtime::service_state;
 use crate::runtime::slots::Key;
 use margay_engine::shard::PeerId;
 use margay_types::Rules;
-use margay_wire::code::AnyCode;
 use margay_wire::hello::Counts;
 use margay_wire::hello::HELLO_BYTES;
 use margay_wire::{Checksums, Code, Hello, HelloKind, WireError};
@@ -51,8 +50,7 @@ impl Network {
                 None => self.close(key, context),
             },
             (Ok(hello), Some(peer)) => {
-                let refusal = Hello::exact_refusal(bytes);
-                self.on_hello_of_dialed_peer(key, peer, &hello, counts, refusal, context);
+                self.on_hello_of_dialed_peer(key, peer, &hello, counts, context);
             }
             (Err(WireError::OtherVersion { .. }), None)
                 if let Err(code) = self.check_credentials(key, HelloKind::Client) =>
@@ -94,11 +92,10 @@ impl Network {
         peer: PeerId,
         hello: &Hello,
         counts: Counts,
-        refusal: Option<AnyCode>,
         context: &mut CoreContext<'_, C>,
     ) {
-        match refusal {
-            Some(code @ (AnyCode::TlsRequired | AnyCode::NotANode | AnyCode::WrongHost)) => {
+        match hello.refusal {
+            Some(code @ (Code::TlsRequired | Code::NotANode | Code::WrongHost)) => {
                 let cause = format_args!("it refuses this node: {}", code.text());
                 self.log_tls_refusal(&self.remote_label(key), &cause, context.now_ns);
                 let cluster = context.core.identity().cluster;
@@ -109,12 +106,10 @@ impl Network {
             }
             // The peer says that this node has been moved elsewhere. Its refusal repeats the `counts` that this node
             // sent. If this node has counted another move since then, the refusal is outdated.
-            Some(AnyCode::MovedAway)
-                if counts.moves < context.core.node_locations().counts.moves =>
-            {
+            Some(Code::MovedAway) if counts.moves < context.core.node_locations().counts.moves => {
                 self.close(key, context)
             }
-            Some(AnyCode::MovedAway) => {
+            Some(Code::MovedAway) => {
                 let refuser = self.remote_label(key);
                 let explanation = "`node move` has put a copy of this data directory in its place";
                 context
@@ -122,7 +117,7 @@ impl Network {
                     .on_duplicate_node(&format!("{refuser} says that {explanation}"));
                 self.close(key, context);
             }
-            Some(code @ AnyCode::TwinConnected) => {
+            Some(code @ Code::TwinConnected) => {
                 // The peer is already connected to another process with this node's identity (a *twin*). After a
                 // restart, that may be this node's previous process, whose connection soon falls silent. So log the
                 // refusal only if it persists. `on_refused` records the refusal, and returns whether it has persisted.
@@ -179,8 +174,9 @@ impl Network {
                 self.become_client(key, hello, context);
             }
             Ok(RemoteKind::Peer(peer, _)) if self.has_certificate_of_other_host(key, peer) => {
-                self.log_credentials_refusal(key, AnyCode::WrongHost, context.now_ns);
-                let answer = answer.encode_with(Some(AnyCode::WrongHost));
+                self.log_credentials_refusal(key, Code::WrongHost, context.now_ns);
+                let refusal = Some(Code::WrongHost);
+                let answer = Hello { refusal, ..answer }.encode();
                 // The certificate may be right, and this node's address for the peer outdated, so an introduction may
                 // help. `is_introduced` accepts only certain refusal codes, so pass `OtherNode` as a stand-in for
                 // `WrongHost`.
@@ -200,7 +196,7 @@ impl Network {
                 // refusal of its protocol version. Send a code that it knows.
                 let refusal = refusal.map(|it| {
                     if peer_hello.newest_rules < Rules::TRUST {
-                        AnyCode::UnknownPeer
+                        Code::UnknownPeer
                     } else {
                         it
                     }
@@ -208,9 +204,10 @@ impl Network {
                 if refusal.is_some() {
                     // Repeat the sender's own `counts` in the refusal. If the sender has moved again in the meantime,
                     // it can then see that the refusal is outdated.
-                    return self.send_and_close(key, &answer.encode_counted(refusal, counts));
+                    return self
+                        .send_and_close(key, &Hello { refusal, ..answer }.encode_counted(counts));
                 }
-                let answer = answer.encode_counted(None, context.core.node_locations().counts);
+                let answer = answer.encode_counted(context.core.node_locations().counts);
                 self.outgoing.borrow_mut().append(key, &answer);
                 self.become_peer(key, peer, peer_hello, context);
             }
@@ -254,7 +251,7 @@ impl Network {
     /// another process that runs on a copy of this node's data directory.
     fn answer_probe<C: Core>(&mut self, key: Key, hello: &Hello, context: &mut CoreContext<'_, C>) {
         let me = context.core.identity();
-        if hello.sender == me.incarnation && hello.life != me.boot_id {
+        if hello.sender == me.incarnation && hello.boot_id != me.boot_id {
             let (from, reason) = (
                 self.remote_label(key),
                 "it has a copy of the data directory of this node",

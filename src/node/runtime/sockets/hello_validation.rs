@@ -30,7 +30,7 @@ pub(crate) fn own_hello(me: &Identity, kind: HelloKind) -> Hello {
         protocol_max: PROTOCOL_MAX,
         kind,
         sender: me.incarnation,
-        life: me.boot_id,
+        boot_id: me.boot_id,
         from_shard: me.shard,
         shard_count: me.shard_count,
         ..Hello::of_client(kind, me.cluster)
@@ -51,7 +51,7 @@ fn oldest_protocol_for(me: &Identity, kind: HelloKind) -> u16 {
 /// that it supports.
 fn peer_hello(hello: &Hello) -> PeerHello {
     PeerHello {
-        boot_id: hello.life,
+        boot_id: hello.boot_id,
         newest_rules: Rules::new(hello.protocol_max),
     }
 }
@@ -216,24 +216,24 @@ fn validate_common(hello: &Hello, me: &Identity) -> Result<(), Code> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use margay_types::{Incarnation, NodeId, ProcessLife};
+    use margay_types::{BootId, Incarnation, NodeId};
 
     fn identity(node: u8) -> Identity {
         Identity {
             cluster: ClusterId::new([7; 16]),
             node: NodeId::new(u16::from(node)),
             incarnation: Incarnation::new([node; 16]),
-            boot_id: ProcessLife::new(u64::from(node) + 100),
+            boot_id: BootId::new(u64::from(node) + 100),
             shard: ShardId::new(0),
             shard_count: 1,
             rules: Rules::FIRST,
         }
     }
 
-    /// Returns the `PeerHello` that is expected from a test node whose boot id is `life`.
-    fn said(life: u64) -> PeerHello {
+    /// Returns the `PeerHello` that is expected from a test node whose boot id is `boot_id`.
+    fn said(boot_id: u64) -> PeerHello {
         PeerHello {
-            boot_id: ProcessLife::new(life),
+            boot_id: BootId::new(boot_id),
             newest_rules: Rules::NEWEST,
         }
     }

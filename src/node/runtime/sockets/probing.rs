@@ -42,10 +42,10 @@ impl Network {
         let me = context.core.identity();
         let is_own_address = probed.incarnation == me.incarnation;
         let is_expected_node = hello.sender == probed.incarnation && hello.cluster == me.cluster;
-        // An *incarnation* identifies a node's data directory, so a copy has the same one as the original. `hello.life`
-        // is the boot id, which differs for each process.
+        // An *incarnation* identifies a node's data directory, so a copy has the same one as the original.
+        // `hello.boot_id` is the boot id, which differs for each process.
         match (is_own_address, is_expected_node) {
-            (true, true) if hello.life != me.boot_id => {
+            (true, true) if hello.boot_id != me.boot_id => {
                 let (node, address) = (me.node, &probed.address);
                 context.core.on_duplicate_node(&format!(
                     "it has a copy of the data directory of node {node}, which runs at its own address, {address}"
@@ -55,7 +55,7 @@ impl Network {
                 self.probes.finish_probing(probed)
             }
             (false, true) => {
-                context.core.on_probed(probed.incarnation, hello.life);
+                context.core.on_probed(probed.incarnation, hello.boot_id);
                 if self.probes.should_send_table(&probed) {
                     return self.introduce_and_close(key, context);
                 }

@@ -14,9 +14,9 @@ use crate::runtime::kernel::listener;
 use crate::runtime::slots::Key;
 use margay_tls::begins_handshake;
 use margay_wire::client::{ResponseHead, write_refusal};
-use margay_wire::code::AnyCode;
+use margay_wire::code::Code;
 use margay_wire::splitter::{FrameError, Frames};
-use margay_wire::{AnyFrame, AnyKind, HelloKind, Refusal};
+use margay_wire::{Frame, HelloKind, Refusal};
 use std::fmt::Display;
 use std::io;
 
@@ -38,7 +38,7 @@ impl Network {
                 if self.tls_context.is_none() {
                     return self.refuse_anonymously(
                         key,
-                        (HelloKind::Client, AnyCode::TlsOff),
+                        (HelloKind::Client, Code::TlsOff),
                         context,
                     );
                 }
@@ -95,7 +95,7 @@ impl Network {
         let frame_error = match connection.phase {
             Phase::Client => {
                 let before = self.splitter_totals.prepare(&mut connection.splitter);
-                let frames = connection.splitter.split_any(bytes);
+                let frames = connection.splitter.split(bytes);
                 let frame_error =
                     deliver_frames(frames, |frame| context.core.on_client_frame(id, frame));
                 self.track_partial_frame(key, before, bytes.len(), context);
@@ -103,7 +103,7 @@ impl Network {
             }
             Phase::Peer(peer) => {
                 connection.splitter.trust();
-                let frames = connection.splitter.split_any(bytes);
+                let frames = connection.splitter.split(bytes);
                 let frame_error =
                     deliver_frames(frames, |frame| context.core.on_peer_frame(peer, frame));
                 if context.core.take_damaged_append() {
@@ -117,13 +117,10 @@ impl Network {
             }
             Phase::Closing if connection.accepts_introduction => {
                 let is_inbound = connection.remote.is_some();
-                deliver_frames(
-                    connection.splitter.split_any(bytes),
-                    |frame| match is_inbound {
-                        true => context.core.on_introduction_of_caller(frame),
-                        false => context.core.on_introduction(frame),
-                    },
-                )
+                deliver_frames(connection.splitter.split(bytes), |frame| match is_inbound {
+                    true => context.core.on_introduction_of_caller(frame),
+                    false => context.core.on_introduction(frame),
+                })
             }
             Phase::AwaitingHello(_) | Phase::Dialing(_) | Phase::Closing | Phase::Closed => None,
         };
@@ -231,8 +228,8 @@ impl Network {
 
 /// Passes each frame to `deliver`. Stops at the first invalid frame, and returns its error.
 fn deliver_frames<'a>(
-    frames: Frames<'a, AnyKind>,
-    mut deliver: impl FnMut(AnyFrame<'a>),
+    frames: Frames<'a>,
+    mut deliver: impl FnMut(Frame<'a>),
 ) -> Option<FrameError> {
     for frame in frames {
         match frame {

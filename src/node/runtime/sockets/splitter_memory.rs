@@ -61,7 +61,7 @@ mod tests {
         let announce = |_| {
             let mut splitter = Splitter::default();
             let before = totals.prepare(&mut splitter);
-            assert_eq!(splitter.split_any(&frame[..HEADER_BYTES]).count(), 0);
+            assert_eq!(splitter.split(&frame[..HEADER_BYTES]).count(), 0);
             totals.replace(before, SplitterMemory::of(&splitter));
             splitter.buffer_bytes()
         };

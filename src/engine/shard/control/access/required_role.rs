@@ -165,7 +165,7 @@ fn role_for_operator<'a, S: Environment>(
         Operation::Settings(it) if it.put.is_none() => RequiredRole::AnyRole,
         Operation::KeyspaceDetails(it) => RequiredRole::InKeyspace(&it.name, Role::Read),
         Operation::KeyspaceCreate(it) => admin(&it.name),
-        Operation::KeyspaceCreateSpread(it) => admin(&it.asked.name),
+        Operation::KeyspaceCreateSpread(it) => admin(&it.request.name),
         Operation::KeyspaceDelete(it) => admin(&it.name),
         Operation::ChangeOrder(it) if let Order::Alter { keyspace, .. } = &it.order => {
             admin(keyspace)

@@ -14,7 +14,7 @@ use crate::shard::parts::Environment;
 use crate::shard::replica::ShardContext;
 use margay_types::{GroupId, NodeId, Rules};
 use margay_wire::admin::MachineOffer;
-use margay_wire::peer::{RoomReport, StepWord};
+use margay_wire::peer::{RoomReport, StepMessage};
 use std::collections::BTreeMap;
 
 /// How long a shard's report that it has no slot stays valid. The shard repeats the report at each invitation.
@@ -106,7 +106,7 @@ impl PlacementDriver {
             for node in self.survey.begin_if_due(&self.mirror, rows, tick) {
                 context
                     .steps
-                    .queue_message(Some(node), StepWord::RoomWanted);
+                    .queue_message(Some(node), StepMessage::RoomWanted);
             }
         }
     }

@@ -14,7 +14,7 @@ use crate::shard::parts::Environment;
 use margay_raft::configuration::VOTERS_MAX;
 use margay_types::{GroupId, NodeId};
 use margay_wire::admin::placement::KeyspacePlace;
-use margay_wire::admin::system::{Directory, KeyspaceFound};
+use margay_wire::admin::system::{CreateWithSettings, Directory};
 use margay_wire::admin::{CensusRequest, KeyspaceCreate, KeyspaceRefusal, NodeState};
 use margay_wire::refusal::Refusal;
 
@@ -80,9 +80,9 @@ impl Changes {
     pub(crate) fn place_keyspace<S: Environment>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
-        creation: KeyspaceFound,
+        creation: CreateWithSettings,
     ) -> Result<Result<KeyspacePlace, KeyspaceRefusal>, Refusal> {
-        let (groups, replicas) = (creation.asked.groups, creation.asked.replicas);
+        let (groups, replicas) = (creation.request.groups, creation.request.replicas);
         if groups == 0 || groups > GROUPS_PER_KEYSPACE_MAX {
             let max = GROUPS_PER_KEYSPACE_MAX;
             return Ok(Err(KeyspaceRefusal::BadGroupCount { max }));
@@ -99,8 +99,8 @@ impl Changes {
         let mut with_machine = layout.clone();
         let ids: Vec<GroupId> = (first..first + groups).map(GroupId::new).collect();
         let (machine, version) = (
-            creation.asked.machine.as_str(),
-            creation.asked.machine_version,
+            creation.request.machine.as_str(),
+            creation.request.machine_version,
         );
         exclude_without_machine(
             system.context,

@@ -22,7 +22,7 @@ use crate::shard::repair::Repairs;
 use crate::shard::replica::{Groups, ShardContext};
 use margay_types::{GroupId, NodeId, Revision, ShardId};
 use margay_wire::admin::{NodeChange, NodeState};
-use margay_wire::peer::NodeWord;
+use margay_wire::peer::NodeMessage;
 use std::collections::BTreeMap;
 
 /// The pause before a group's leadership is transferred for the second time. Each further pause is four times as long,
@@ -132,7 +132,7 @@ impl Departure {
         self.on_replica_count(ShardId::FIRST, revision.clone(), count);
         // Report only once the node table is on disk, so that the node keeps refusing new replicas after a restart.
         if self.total_replica_count(context) == Some(0) && nodes.is_durable() {
-            send_to_first_shards(context, &NodeWord::Empty(revision).frame());
+            send_to_first_shards(context, &NodeMessage::Empty(revision).frame());
         }
     }
 

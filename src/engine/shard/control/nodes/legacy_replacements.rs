@@ -1,9 +1,9 @@
 //! Tracks replaced nodes in clusters older than cluster version 6, which have no node table (the replicated list of the
 //! cluster's nodes).
 //!
-//! A *replacement* (the type `Placed`) records that a node has a new data directory. Group 0, the Raft group with the
-//! cluster's metadata, stores the replacements, and the query `Places` returns them. `Placed::since` is the index of
-//! the log entry that made the replacement.
+//! A *replacement* (the type `NodeReplacement`) records that a node has a new data directory. Group 0, the Raft group
+//! with the cluster's metadata, stores the replacements, and the query `Places` returns them. `NodeReplacement::since`
+//! is the index of the log entry that made the replacement.
 //!
 //! A node learns of replacements from its replica of group 0, and from peers that are further ahead. It stores those
 //! from group 0 in its *manifest* (the file with the node's identity), so that it finds its peers after a restart.
@@ -16,7 +16,7 @@ use crate::shard::repair::Repairs;
 use crate::shard::replica::ShardContext;
 use crate::storage::Disk;
 use margay_types::{Index, Rules, ShardId};
-use margay_wire::admin::system::{Placed, Places};
+use margay_wire::admin::system::{NodeReplacement, Places};
 use margay_wire::peer;
 
 impl<D: Disk> NodeTableCopy<D> {
@@ -63,7 +63,7 @@ impl<D: Disk> NodeTableCopy<D> {
         &self,
         system: &SystemGroup<'_, S>,
         manifest: &Manifest<D>,
-    ) -> Vec<Placed> {
+    ) -> Vec<NodeReplacement> {
         let group = system.replica();
         let serving = group.filter(|group| group.machine.state.is_running());
         let applied = serving.map_or(Index::ZERO, |group| group.machine.host.applied_index());
@@ -110,7 +110,7 @@ impl<D: Disk> NodeTableCopy<D> {
         system: &mut SystemGroup<'_, S>,
         manifest: &Manifest<D>,
         repairs: &Repairs,
-        replacements: Vec<Placed>,
+        replacements: Vec<NodeReplacement>,
     ) {
         let mut is_changed = false;
         for replacement in replacements {
@@ -135,6 +135,6 @@ impl<D: Disk> NodeTableCopy<D> {
 }
 
 /// Returns the replacements that are stored in the manifest.
-fn stored_replacements<D: Disk>(manifest: &Manifest<D>) -> Vec<Placed> {
+fn stored_replacements<D: Disk>(manifest: &Manifest<D>) -> Vec<NodeReplacement> {
     postcard::from_bytes(&manifest.current().replacements).unwrap_or_default()
 }

@@ -45,9 +45,9 @@ use crate::storage::manifest::{ManifestFiles, ManifestKind};
 use crate::storage::node_manifest::NodeManifest;
 use crate::storage::{Disk, StorageError};
 use margay_types::{Ballot, GroupId, History, Incarnation, Revision, Rules, ShardId};
-use margay_wire::admin::system::{NodeRows, Placed};
+use margay_wire::admin::system::{NodeReplacement, NodeRows};
 use margay_wire::admin::{KeptNodes, NodeEnd, NodeTable};
-use margay_wire::peer::NodeWord;
+use margay_wire::peer::NodeMessage;
 use std::io::ErrorKind::StorageFull;
 use std::path::Path;
 
@@ -68,7 +68,7 @@ pub struct NodeTableCopy<D: Disk> {
     is_dirty: bool,
     /// The records of nodes that got a new data directory, as learned from group 0 and from peers. Used while there is
     /// no table.
-    replacements: Vec<Placed>,
+    replacements: Vec<NodeReplacement>,
     /// How many times this data directory was moved to a new address. This node states the count to its peers. The
     /// count includes only moves that are recorded on disk, so that a crash cannot lower it.
     own_moves: u32,
@@ -235,7 +235,7 @@ impl<D: Disk> NodeTableCopy<D> {
         let frame = self.table_frame(context);
         send_to_first_shard(context, to, &frame);
         if context.facts.shard == ShardId::FIRST {
-            let frame = NodeWord::Machines(context.machine_offers()).frame();
+            let frame = NodeMessage::Machines(context.machine_offers()).frame();
             send_to_first_shard(context, to, &frame);
         }
     }
@@ -324,7 +324,7 @@ impl<D: Disk> NodeTableCopy<D> {
         if context.facts.shard != ShardId::FIRST || !self.has_table() {
             return Vec::new();
         }
-        NodeWord::Table(self.stored.table.clone()).frame()
+        NodeMessage::Table(self.stored.table.clone()).frame()
     }
 }
 

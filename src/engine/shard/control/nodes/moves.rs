@@ -137,11 +137,11 @@ impl<D: Disk> NodeTableCopy<D> {
             system.context.facts.boot_id,
         );
         let mut is_changed = false;
-        // `life` is the boot id of the process that answered at the new address. Accept a count for this node's own
+        // The boot id is that of the process that answered at the new address. Accept a count for this node's own
         // directory only if that is this process. Otherwise the original directory would adopt the count of its copy.
         for confirmed in moves
             .iter()
-            .filter(|it| it.incarnation != own || it.life == boot_id)
+            .filter(|it| it.incarnation != own || it.boot_id == boot_id)
         {
             let is_member = system
                 .context

@@ -15,7 +15,7 @@ use crate::shard::stored::NewReplica;
 use margay_machine::Settings;
 use margay_types::{GroupId, History, Index, Rules};
 use margay_wire::admin::placement::PlacementsRead;
-use margay_wire::admin::system::{BirthSettings, Creations};
+use margay_wire::admin::system::{Creations, InitialSettings};
 use margay_wire::admin::{GroupsCountOn, RecoveryAnswer, RecoveryRestart, ReplicaRecovered};
 use margay_wire::refusal::Refusal;
 
@@ -50,7 +50,7 @@ pub(crate) fn plan_restart<S: Environment>(
     let mut new_replica = NewReplica::of_restart(&creation, node, incarnation, history);
     new_replica.stamp(stamp);
     let keyspace = creation.keyspace;
-    let settings = system.ask(&BirthSettings { keyspace })?;
+    let settings = system.ask(&InitialSettings { keyspace })?;
     // The group's log indexes start over, but its serial numbers, such as fencing tokens, must keep growing. The high
     // part of those numbers is the *era*, so raise it. Add two for each known recovery: one for that recovery, and one
     // in case the group had another that it never reported to group 0.

@@ -19,7 +19,7 @@ use margay_wire::admin::access::AccessTable;
 use margay_wire::admin::audit::AuditRecord;
 use margay_wire::admin::placement::Policies;
 use margay_wire::admin::{Census, ClusterMap};
-use margay_wire::peer::StepWord;
+use margay_wire::peer::StepMessage;
 use std::sync::Arc;
 
 /// A message from one shard of a node to another. The code that transports it treats it as opaque.
@@ -117,7 +117,7 @@ pub(crate) enum SiblingPayload {
     ///
     /// * To shard 0: the `NodeId` is the destination. `None` means the leader of group 0.
     /// * From shard 0: the `NodeId` is the source.
-    MembershipStep(Option<NodeId>, Box<StepWord>),
+    MembershipStep(Option<NodeId>, Box<StepMessage>),
     /// From shard 0: a copy of the cluster map, which clients use to route requests. The receiver serves this copy
     /// whenever shard 0 is unresponsive.
     MapCopy(Arc<ClusterMap>),

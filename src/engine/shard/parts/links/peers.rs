@@ -17,9 +17,9 @@ use margay_raft::{AppendEntries, Message};
 use margay_types::{GroupId, NodeId, Rules, ShardId};
 use margay_wire::admin::MapNode;
 use margay_wire::peer::{
-    AppendHead, ChainWord, Envelope, Invitation, KeptSays, MessagesWriter, Missing, Plea, RestWord,
-    StreamWord, write_chains, write_invitation, write_kept, write_missing, write_pleas, write_rest,
-    write_room, write_stream,
+    AppendHead, ChainMessage, Envelope, Invitation, KeptBody, MessagesWriter, Missing,
+    QuiescenceMessage, RepairRequest, StreamMessage, write_chains, write_invitation, write_kept,
+    write_missing, write_quiescence, write_repair_requests, write_room, write_stream,
 };
 use std::collections::BTreeMap;
 
@@ -229,11 +229,11 @@ impl Peers {
     }
 
     /// Sends a shard heartbeat to every connected peer. On the wire, it is an empty list of quiescence messages
-    /// (`write_rest`). Also repeats the space report (`write_room`), because an earlier one may have been lost.
+    /// (`write_quiescence`). Also repeats the space report (`write_room`), because an earlier one may have been lost.
     pub(crate) fn send_shard_heartbeats(&mut self, has_space: bool, outbox: &mut impl Outbox) {
         self.scratch.clear();
         write_room(&mut self.scratch, has_space);
-        write_rest(&mut self.scratch, &[]);
+        write_quiescence(&mut self.scratch, &[]);
         for (peer, _) in &self.links {
             outbox.send_peer(*peer, &self.scratch);
         }
@@ -298,13 +298,13 @@ impl Peers {
     pub(crate) fn send_quiescence(
         &mut self,
         node: NodeId,
-        message: RestWord,
+        message: QuiescenceMessage,
         outbox: &mut impl Outbox,
     ) {
         let peer = self.peer_of(node, message.envelope.group);
         if self.link(peer).is_some() {
             self.scratch.clear();
-            write_rest(&mut self.scratch, &[message]);
+            write_quiescence(&mut self.scratch, &[message]);
             outbox.send_peer(peer, &self.scratch);
         }
     }
@@ -338,7 +338,7 @@ impl Peers {
     pub(crate) fn send_chain(
         &mut self,
         node: NodeId,
-        message: ChainWord,
+        message: ChainMessage,
         outbox: &mut impl Outbox,
     ) -> bool {
         let peer = self.peer_of(node, message.envelope.group);
@@ -376,9 +376,13 @@ impl Peers {
 
     /// Asks every connected peer to replace the given damaged replicas of this shard. Only the leaders of their groups
     /// act on the request.
-    pub(crate) fn request_replacements(&mut self, requests: &[Plea], outbox: &mut impl Outbox) {
+    pub(crate) fn request_replacements(
+        &mut self,
+        requests: &[RepairRequest],
+        outbox: &mut impl Outbox,
+    ) {
         self.scratch.clear();
-        write_pleas(&mut self.scratch, requests);
+        write_repair_requests(&mut self.scratch, requests);
         for (peer, _) in &self.links {
             outbox.send_peer(*peer, &self.scratch);
         }
@@ -405,7 +409,7 @@ impl Peers {
     pub(crate) fn send_kept(
         &mut self,
         (peer, envelope): (PeerId, Envelope),
-        message: &KeptSays<'_>,
+        message: &KeptBody<'_>,
         outbox: &mut impl Outbox,
     ) {
         if self.link(peer).is_some() {
@@ -419,7 +423,7 @@ impl Peers {
     pub(crate) fn send_checkpoint(
         &mut self,
         node: NodeId,
-        message: &StreamWord<'_>,
+        message: &StreamMessage<'_>,
         outbox: &mut impl Outbox,
     ) {
         let peer = self.peer_of(node, message.envelope.group);

@@ -13,7 +13,7 @@
 use crate::shard::parts::links::address::ConnectionId;
 use margay_wire::admin::OperatorRequest;
 use margay_wire::client::ClientRequest;
-use margay_wire::frame::{AnyFrame, AnyKind, Sender};
+use margay_wire::frame::{Frame, FrameKind, Sender};
 use std::collections::BTreeSet;
 
 /// The kind of program at the other end of a connection, as stated in its first frame (the hello).
@@ -27,7 +27,7 @@ pub(crate) enum RequesterKind {
 
 impl RequesterKind {
     /// Returns whether this kind of program may send frames of the given kind.
-    pub(crate) fn may_send(self, kind: AnyKind) -> bool {
+    pub(crate) fn may_send(self, kind: FrameKind) -> bool {
         let sender = match self {
             Self::Client => Sender::Client,
             Self::Operator => Sender::Operator,
@@ -50,7 +50,7 @@ pub(crate) enum DecodedRequest<'a> {
 impl<'a> DecodedRequest<'a> {
     /// Decodes a frame. The caller has checked that the sender may send this kind of frame.
     #[inline(always)]
-    pub(crate) fn decode(frame: &AnyFrame<'a>) -> Self {
+    pub(crate) fn decode(frame: &Frame<'a>) -> Self {
         if frame.kind.sender() == Sender::Client {
             ClientRequest::decode(frame).map_or(Self::Malformed, Self::Client)
         } else {

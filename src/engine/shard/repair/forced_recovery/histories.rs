@@ -33,7 +33,7 @@ use crate::shard::stored::NewReplica;
 use margay_raft::{Lineage, Position, Standing};
 use margay_types::{GroupId, History, Index, NodeId, Recovery, ReplicaNumber, Rules};
 use margay_wire::admin::LogEnd;
-use margay_wire::peer::HistoryWord;
+use margay_wire::peer::HistoryMessage;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The conflicts between the replicas of a shard and other histories of their groups.
@@ -93,7 +93,7 @@ impl OtherHistories {
         &mut self,
         replicas: &mut Replicas<'_, S>,
         node: NodeId,
-        remote: &HistoryWord,
+        remote: &HistoryMessage,
     ) {
         let id = remote.group;
         let Some(own) = local_history(replicas.groups, replicas.context, replicas.repairs, id)
@@ -310,7 +310,7 @@ impl LocalHistory {
     /// Classifies a peer's history, whose number differs from the local one. Returns `None` if it is a prefix of the
     /// local history. Also returns `None` if the relation is unknown, because one side lacks its full list of
     /// recoveries.
-    fn classify(&self, remote: &HistoryWord) -> Option<ConflictOutcome> {
+    fn classify(&self, remote: &HistoryMessage) -> Option<ConflictOutcome> {
         let Some(since) = remote.history.recoveries_since(self.number) else {
             let is_prefix = self.history.recoveries_since(remote.number).is_some();
             let are_both_complete =

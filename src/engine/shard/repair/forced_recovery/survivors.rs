@@ -16,7 +16,7 @@ use crate::shard::replica::history::full_history;
 use crate::shard::replica::{Group, ShardContext};
 use margay_raft::{Configuration, Member, Standing};
 use margay_types::{GroupId, History, NodeId, ReplicaNumber};
-use margay_wire::admin::{LogEnd, Remains, RemainsState, Survivor};
+use margay_wire::admin::{LogEnd, ReplicaCondition, ReplicaState, Survivor};
 
 /// Describes this node's replica of a group, whether running or damaged. Returns `None` if there is no replica.
 pub(super) fn survivor_of<S: Environment>(
@@ -49,10 +49,10 @@ pub(crate) fn survivor_of_damaged<S: Environment>(
     let end = damage.map(|damage| damage.intact_end()).unwrap_or_default();
     let empty_configuration = Configuration::default();
     let members = damaged.members.as_ref().unwrap_or(&empty_configuration);
-    let mut survivor = Survivor::from(Remains {
+    let mut survivor = Survivor::from(ReplicaState {
         node: context.node,
         replica: damaged.replica,
-        state: RemainsState::Damaged,
+        state: ReplicaCondition::Damaged,
         last: LogEnd {
             term: end.term,
             index: end.index,
@@ -88,13 +88,13 @@ fn greatest_number(configuration: &Configuration, own: ReplicaNumber) -> Replica
 fn survivor_of_running(group: &Group, node: NodeId) -> Survivor {
     let (replica, configuration) = (&group.replica, group.replica.configuration());
     let last = group.position_at(replica.last_index());
-    let mut survivor = Survivor::from(Remains {
+    let mut survivor = Survivor::from(ReplicaState {
         node,
         replica: Some(replica.number()),
         state: match replica.standing() {
-            Standing::Intact => RemainsState::Whole,
-            Standing::Fenced => RemainsState::Forgot,
-            Standing::Split => RemainsState::Split,
+            Standing::Intact => ReplicaCondition::Whole,
+            Standing::Fenced => ReplicaCondition::Forgot,
+            Standing::Split => ReplicaCondition::Split,
         },
         last,
         committed: replica.commit_index(),

@@ -24,7 +24,7 @@ use crate::storage::{Sequence, record};
 use margay_raft::{Member, Standing};
 use margay_types::{Ballot, GroupId, Index, NodeId, Random, ReplicaNumber, Rules};
 use margay_wire::admin::{
-    LogEnd, RecoverStep, RecoveryAction, RecoveryAnswer, RecoveryStep, RemainsState,
+    LogEnd, RecoverStep, RecoveryAction, RecoveryAnswer, RecoveryStep, ReplicaCondition,
     ReplicaRecover, ReplicaRecovered, Survivor,
 };
 use margay_wire::refusal::Refusal;
@@ -246,7 +246,9 @@ impl TakeOvers {
             _ if survivor.is_taking_over => return Err(NOT_READY),
             // The replica is already the only voter, for example because it took over before the process restarted.
             RecoverStep::TakeOver { .. }
-                if is_only_voter && remains.state == RemainsState::Whole && ballot.is_none() =>
+                if is_only_voter
+                    && remains.state == ReplicaCondition::Whole
+                    && ballot.is_none() =>
             {
                 ReplicaRecovered::Done
             }

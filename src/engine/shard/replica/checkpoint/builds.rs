@@ -28,7 +28,7 @@ use crate::shard::replica::checkpoint::decoding::{DecodeFailure, DecodedState};
 use crate::shard::replica::{ColdResult, Group, Groups, ShardContext};
 use margay_machine::{Host, HostError, StopReason, Stopped};
 use margay_types::{GroupId, Rules};
-use margay_wire::peer::KeptSays;
+use margay_wire::peer::KeptBody;
 use std::collections::BTreeMap;
 
 /// A build is deferred only if the checkpoints that remain to be decoded are at most this many times as large as the
@@ -73,7 +73,7 @@ impl MachineBuilds {
     /// Starts to decode the next checkpoint, unless one is being decoded.
     ///
     /// Each waiting replica also periodically reports to its leader that its machine is being built, so that the leader
-    /// does not send a snapshot. The report is the message `KeptSays::Rebuilds(0)`, which needs the cluster version
+    /// does not send a snapshot. The report is the message `KeptBody::Rebuilds(0)`, which needs the cluster version
     /// `Rules::KEEPING`.
     pub(crate) fn maintain<S: Environment>(
         &mut self,
@@ -94,7 +94,7 @@ impl MachineBuilds {
                 && context.versions.rules() >= Rules::KEEPING
             {
                 *report_ns = context.now_ns + STREAM_REPEAT_NS;
-                group.send_kept(context, leader, &KeptSays::Rebuilds(0));
+                group.send_kept(context, leader, &KeptBody::Rebuilds(0));
             }
             if !*is_decoding
                 && !deferred.contains_key(id)

@@ -1,5 +1,5 @@
-//! Receives a checkpoint (a snapshot) from the leader. Such a transfer is called a *stream*, and a `StreamWord` is one
-//! of its messages. An operator's upload of a backup is received as a stream too (see `restoring`).
+//! Receives a checkpoint (a snapshot) from the leader. Such a transfer is called a *stream*, and a `StreamMessage` is
+//! one of its messages. An operator's upload of a backup is received as a stream too (see `restoring`).
 //!
 //! A member needs a checkpoint if it lacks entries that the leader has discarded, or if its state machine has stopped.
 //! The leader offers the checkpoint, and the member requests its chunks and writes them to its log. The member's stored
@@ -27,28 +27,28 @@ use crate::storage::{SpaceLevel, memory_left_for_group, record};
 use margay_machine::StopReason;
 use margay_raft::{Position, RefillMode};
 use margay_types::{GroupId, Index, ReplicaNumber, Rules};
-use margay_wire::peer::{StreamOffer, StreamSays, StreamWord};
+use margay_wire::peer::{StreamBody, StreamMessage, StreamOffer};
 
 impl Group {
     /// Handles an offer, a request for chunks, or a chunk. Ignores messages from other terms.
     pub(crate) fn on_stream_message<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
-        message: &StreamWord<'_>,
+        message: &StreamMessage<'_>,
     ) {
         self.advance_ticks(context);
         let (from, at) = (message.envelope.from, message.at);
         if message.term != self.replica.term() {
             return;
         }
-        match message.says {
-            StreamSays::Offer(offer) => self.on_offer(context, from, at, offer),
-            StreamSays::Ask { first, count } => {
+        match message.content {
+            StreamBody::Offer(offer) => self.on_offer(context, from, at, offer),
+            StreamBody::Ask { first, count } => {
                 if let Some(mut leader) = self.as_leader() {
                     leader.on_chunks_wanted(context, from, at, first, count);
                 }
             }
-            StreamSays::Chunk { number, bytes } => self.on_chunk(context, at, number, bytes),
+            StreamBody::Chunk { number, bytes } => self.on_chunk(context, at, number, bytes),
         }
     }
 
@@ -244,7 +244,7 @@ impl Group {
         {
             let at = incoming.at;
             self.routing()
-                .send_stream(context, leader, at, StreamSays::Ask { first, count });
+                .send_stream(context, leader, at, StreamBody::Ask { first, count });
         }
     }
 
@@ -328,7 +328,7 @@ impl Group {
                     context,
                     leader,
                     at,
-                    StreamSays::Ask { first, count: 0 },
+                    StreamBody::Ask { first, count: 0 },
                 );
             }
         }

@@ -20,7 +20,7 @@ use margay_machine::StopReason;
 use margay_raft::{Member, MemberProgress, Position, Replica, ReplicationMode};
 use margay_types::mutant::{self, Mutant};
 use margay_types::{Index, ReplicaNumber, Rules};
-use margay_wire::peer::{StreamOffer, StreamSays, StreamWord};
+use margay_wire::peer::{StreamBody, StreamMessage, StreamOffer};
 
 impl Group {
     /// Returns the index after which the log must be retained for members that are receiving a checkpoint, or catching
@@ -210,7 +210,7 @@ impl Leader<'_> {
             return;
         };
         let pointer = &checkpoint.pointer;
-        let offer = StreamSays::Offer(StreamOffer {
+        let offer = StreamBody::Offer(StreamOffer {
             chunks: pointer.chunk_count,
             bytes: pointer.stream_bytes,
             hash: pointer.stream_hash,
@@ -341,7 +341,7 @@ impl Leader<'_> {
             self.watch_lag(context, to, loaded.bytes.len());
             let bytes = &loaded.bytes;
             self.routing()
-                .send_stream(context, to, at, StreamSays::Chunk { number, bytes });
+                .send_stream(context, to, at, StreamBody::Chunk { number, bytes });
         }
         self.continue_stream(context, to);
     }
@@ -409,13 +409,13 @@ impl Routing<'_> {
         context: &mut ShardContext<S>,
         to: ReplicaNumber,
         at: Position,
-        content: StreamSays<'_>,
+        content: StreamBody<'_>,
     ) {
-        let message = StreamWord {
+        let message = StreamMessage {
             envelope: self.envelope(to),
             term: self.term(),
             at,
-            says: content,
+            content,
         };
         if let Some(node) = self.node_of(to) {
             context

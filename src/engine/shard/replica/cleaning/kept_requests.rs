@@ -16,7 +16,7 @@ use crate::shard::replica::cold::CleaningResult;
 use crate::shard::replica::{Group, Groups, ShardContext};
 use crate::storage::{Disk, EntryId, LoadedKeptEntries, SpaceLevel};
 use margay_types::ReplicaNumber;
-use margay_wire::peer::{self, Envelope, KeptSays, Repack};
+use margay_wire::peer::{self, Envelope, KeptBody, Repack};
 use std::collections::VecDeque;
 
 /// The requests for kept entries that other members have sent to this shard (the event loop of one core).
@@ -51,7 +51,7 @@ impl Group {
         &self,
         context: &mut ShardContext<S>,
         to: ReplicaNumber,
-        content: &KeptSays<'_>,
+        content: &KeptBody<'_>,
     ) {
         let routing = self.routing();
         if let Some(node) = routing.node_of(to).filter(|_| to != self.replica.number()) {
@@ -75,15 +75,15 @@ pub(crate) fn on_kept_message<S: Environment>(
     let (envelope, content) = peer::kept(body).ok()?;
     let group = groups.receiver_of(context, peer, &envelope)?;
     match content {
-        KeptSays::Repack(message) => return Some((envelope, message)),
-        KeptSays::Sends(records) => group.on_kept_entries(context, records),
-        KeptSays::Rebuilds(bytes) if let Some(leader) = group.as_leader() => {
+        KeptBody::Repack(message) => return Some((envelope, message)),
+        KeptBody::Sends(records) => group.on_kept_entries(context, records),
+        KeptBody::Rebuilds(bytes) if let Some(leader) = group.as_leader() => {
             leader
                 .state
                 .kept
                 .on_rebuild_report(envelope.from, bytes, context.now_ns);
         }
-        KeptSays::Wants(ids)
+        KeptBody::Wants(ids)
             if context.cleaner.requests.waiting.len() < KEPT_REQUESTS_WAITING_MAX =>
         {
             let ids = ids.into_iter().take(KEPT_IDS_MAX);
@@ -97,7 +97,7 @@ pub(crate) fn on_kept_message<S: Environment>(
             context.schedule_cleaning(StepTiming::Now);
         }
         // A request that finds the queue full is dropped. The member will repeat it.
-        KeptSays::Wants(_) | KeptSays::Rebuilds(_) | _ => {}
+        KeptBody::Wants(_) | KeptBody::Rebuilds(_) | _ => {}
     }
     None
 }
@@ -171,6 +171,6 @@ pub(super) fn on_read_for_member<S: Environment>(
     if let Some(leader) = groups.get_mut(&to.1.group).and_then(|it| it.as_leader()) {
         leader.state.kept.on_sent(to.1.to, loaded.bytes.len());
     }
-    let content = KeptSays::Sends(&loaded.bytes);
+    let content = KeptBody::Sends(&loaded.bytes);
     context.peers.send_kept(to, &content, &mut context.outbox);
 }

@@ -19,7 +19,7 @@ use crate::storage::record::{self, RecordKind, RecordView};
 use crate::storage::{EntryId, LoadedKeptEntries, RelocationReason};
 use margay_raft::EntryKind;
 use margay_types::{Index, ReplicaNumber};
-use margay_wire::peer::KeptSays;
+use margay_wire::peer::KeptBody;
 use std::collections::BTreeSet;
 
 /// The kept entries that a replica cannot read. A request holds a limited number of entries, so one pass over the whole
@@ -207,7 +207,7 @@ impl Group {
         member: Option<ReplicaNumber>,
         ids: &[EntryId],
     ) {
-        let content = KeptSays::Wants(ids.iter().map(|id| (id.index, id.checksum)).collect());
+        let content = KeptBody::Wants(ids.iter().map(|id| (id.index, id.checksum)).collect());
         let all = self.replica.configuration().members().map(|it| it.number);
         let others = all.filter(|it| member.is_none() && *it != self.replica.number());
         // Add the leader explicitly, because a new replica may not yet have a configuration that includes its leader.

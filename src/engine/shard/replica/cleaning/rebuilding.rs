@@ -25,7 +25,7 @@ use crate::storage::{LoadedKeptEntries, Sequence, record};
 use margay_machine::{StopReason, Stopped};
 use margay_raft::ApplyStatus;
 use margay_types::{GroupId, Index};
-use margay_wire::peer::KeptSays;
+use margay_wire::peer::KeptBody;
 use std::collections::VecDeque;
 
 /// The state of a rebuild in progress.
@@ -138,7 +138,7 @@ impl Group {
             rebuild.filter(|it| !it.has_stopped_machine && it.next_report_ns <= context.now_ns);
         if let (Some(rebuild), Some(leader)) = (rebuild, self.replica.leader()) {
             rebuild.next_report_ns = context.now_ns + STREAM_REPEAT_NS;
-            let content = KeptSays::Rebuilds(rebuild.done_bytes);
+            let content = KeptBody::Rebuilds(rebuild.done_bytes);
             self.send_kept(context, leader, &content);
         }
     }

@@ -2,7 +2,7 @@
 //!
 //! Raft only makes the logs equal. A nondeterministic or faulty state machine can still give each replica a different
 //! state. So each replica maintains an *effect chain*: a running hash of its machine's outputs, events and other
-//! effects. The chains are compared with the messages of `ChainSays`:
+//! effects. The chains are compared with the messages of `ChainBody`:
 //!
 //! 1. A follower reports its chain to the leader (`Mine`) from time to time, and when it becomes idle.
 //! 2. If the chain differs from its own, the leader asks the other voters for theirs (`WhatIsYours`).
@@ -32,7 +32,7 @@ use crate::shard::replica::{Group, Groups, Leader, ShardContext, Task};
 use chains::{Chain, Dispute, Verdict};
 use margay_machine::{Host, StopReason};
 use margay_types::{GroupId, Index, NodeId, ReplicaNumber, Rules};
-use margay_wire::peer::{ChainSays, ChainWord, chains};
+use margay_wire::peer::{ChainBody, ChainMessage, chains};
 use witnesses::Witnesses;
 
 pub(crate) use chains::ChainReports;
@@ -120,7 +120,7 @@ impl Group {
         {
             self.machine.chain.sampled_ns = context.now_ns;
             self.routing()
-                .send_chain(context, to, index, chain, ChainSays::Mine);
+                .send_chain(context, to, index, chain, ChainBody::Mine);
         }
         let newest = self.machine.host.chain_history().last();
         let (index, chain) = match newest.filter(|(at, _)| *at > self.machine.chain.reported) {
@@ -130,7 +130,7 @@ impl Group {
         };
         if leader.is_some_and(|to| {
             self.routing()
-                .send_chain(context, to, index, chain, ChainSays::Mine)
+                .send_chain(context, to, index, chain, ChainBody::Mine)
         }) {
             self.machine.chain.reported = index;
         }
@@ -218,7 +218,7 @@ impl Group {
         let (index, chain) = (self.machine.host.applied_index(), self.machine.host.chain());
         for voter in self.machine.chain.awaited() {
             self.routing()
-                .send_chain(context, *voter, index, chain, ChainSays::WhatIsYours);
+                .send_chain(context, *voter, index, chain, ChainBody::WhatIsYours);
         }
     }
 
@@ -244,14 +244,14 @@ impl Group {
     fn on_chain_message<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
-        message: &ChainWord,
+        message: &ChainMessage,
     ) {
         let from = message.envelope.from;
         let own = chain_at(context, self.id(), &self.machine.host, message.index);
         self.restore_witnesses();
         let is_witness = self.machine.chain.awaited().contains(&from);
-        match message.says {
-            ChainSays::Mine if is_witness => match own {
+        match message.content {
+            ChainBody::Mine if is_witness => match own {
                 Some(own) if own == message.chain => {
                     if let Some(witnesses) = &mut self.machine.chain.witnesses {
                         witnesses.confirm(from, message.index);
@@ -266,28 +266,28 @@ impl Group {
                 }
                 None => {}
             },
-            ChainSays::Mine => {
+            ChainBody::Mine => {
                 let Some(mut leader) = self.as_leader() else {
                     return;
                 };
                 leader.on_chain_report(message, own, context.now_ns);
                 self.settle_divergence(context);
             }
-            ChainSays::WhatIsYours => {
+            ChainBody::WhatIsYours => {
                 let newest = || self.machine.host.chain_history().last();
                 let known = own.map(|own| (message.index, own)).or_else(newest);
                 let may_report = self.machine.state.is_running() && !self.awaits_witness();
                 if let Some((index, chain)) = known.filter(|_| may_report) {
                     self.routing()
-                        .send_chain(context, from, index, chain, ChainSays::Mine);
+                        .send_chain(context, from, index, chain, ChainBody::Mine);
                 }
             }
-            ChainSays::NotYours => {
+            ChainBody::NotYours => {
                 if own != Some(message.chain) {
                     self.stop_outvoted(context, message.index);
                 }
             }
-            ChainSays::Nobodys => self.stop_without_majority(context, message.index),
+            ChainBody::Nobodys => self.stop_without_majority(context, message.index),
         }
         // Other members may still have to be asked for their chains, even if no further entry is applied.
         self.schedule_housekeeping(context);
@@ -383,7 +383,7 @@ pub(crate) fn fail_if_outvoted<S: Environment>(groups: &Groups, context: &mut Sh
 impl Leader<'_> {
     /// Handles a member's report of its chain. `own` is the leader's chain at the same index, if it is known. A report
     /// for an index that the leader has not applied yet is stored for later.
-    fn on_chain_report(&mut self, message: &ChainWord, own: Option<Chain>, now_ns: u64) {
+    fn on_chain_report(&mut self, message: &ChainMessage, own: Option<Chain>, now_ns: u64) {
         let (from, chains) = (message.envelope.from, &mut self.state.chains);
         if let Some(own) = own {
             chains.compare(from, message.index, message.chain, own, now_ns);
@@ -415,7 +415,7 @@ impl Leader<'_> {
         match verdict {
             Verdict::Wait => {
                 for voter in others.filter(|voter| !known.has_dissenter(*voter)) {
-                    send_chain(voter, known.own, ChainSays::WhatIsYours);
+                    send_chain(voter, known.own, ChainBody::WhatIsYours);
                 }
                 return None;
             }
@@ -425,11 +425,11 @@ impl Leader<'_> {
                     .iter()
                     .filter(|(_, chain)| *chain != majority)
                 {
-                    send_chain(*member, majority, ChainSays::NotYours);
+                    send_chain(*member, majority, ChainBody::NotYours);
                 }
             }
             Verdict::NoMajority => {
-                others.for_each(|voter| send_chain(voter, known.own, ChainSays::Nobodys))
+                others.for_each(|voter| send_chain(voter, known.own, ChainBody::Nobodys))
             }
         }
         Some((verdict, self.state.chains.dispute.take()?))
@@ -482,7 +482,7 @@ impl Leader<'_> {
         };
         for voter in &unconfirmed {
             self.routing()
-                .send_chain(context, *voter, at, chain, ChainSays::WhatIsYours);
+                .send_chain(context, *voter, at, chain, ChainBody::WhatIsYours);
         }
         if !is_overdue || self.state.chains.is_disputed() {
             return false;
@@ -506,13 +506,13 @@ impl Routing<'_> {
         to: ReplicaNumber,
         index: Index,
         chain: Chain,
-        kind: ChainSays,
+        kind: ChainBody,
     ) -> bool {
-        let message = ChainWord {
+        let message = ChainMessage {
             envelope: self.envelope(to),
             index,
             chain,
-            says: kind,
+            content: kind,
         };
         let node = self.node_of(to);
         node.is_some_and(|node| context.peers.send_chain(node, message, &mut context.outbox))

@@ -16,7 +16,7 @@ use crate::shard::replica::group::applying::LoadState;
 use crate::shard::replica::{Group, ShardContext};
 use margay_raft::MemberProgress;
 use margay_types::{Index, Rules};
-use margay_wire::peer::KeptSays;
+use margay_wire::peer::KeptBody;
 
 /// The reason for a backlog, with the index of the backlog's last entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,7 +82,7 @@ impl Group {
     /// Keeps leadership away from this replica while it replays its log, or while its shard rewrites a damaged log
     /// segment. Called periodically. Does nothing before cluster version `Rules::KEEPING`.
     ///
-    /// * A follower sends its leader `KeptSays::Rebuilds`, which normally reports the progress of rebuilding a machine
+    /// * A follower sends its leader `KeptBody::Rebuilds`, which normally reports the progress of rebuilding a machine
     ///   from kept entries. The value `u64::MAX` stands for a replay or a rewrite. The leader then prefers other
     ///   members as its successor.
     /// * A replaying leader tries to transfer leadership to a member that can serve, unless it was only just elected.
@@ -92,7 +92,7 @@ impl Group {
             return;
         }
         if let Some(leader) = self.replica.leader() {
-            self.send_kept(context, leader, &KeptSays::Rebuilds(u64::MAX));
+            self.send_kept(context, leader, &KeptBody::Rebuilds(u64::MAX));
         }
         if self.is_replaying() && !self.tenure.is_new(context.alarms.tick()) {
             let successors = self

@@ -8,7 +8,7 @@ use crate::shard::parts::Environment;
 use crate::shard::parts::links::peers::Peers;
 use crate::shard::replica::{Group, ShardContext};
 use margay_types::mutant::{self, Mutant};
-use margay_types::{NodeId, ProcessLife, ReplicaNumber};
+use margay_types::{BootId, NodeId, ReplicaNumber};
 
 impl Group {
     /// Called when a connection is established to the shard that hosts this group on `node`. `boot_id` identifies the
@@ -17,7 +17,7 @@ impl Group {
         &mut self,
         context: &mut ShardContext<S>,
         node: NodeId,
-        boot_id: ProcessLife,
+        boot_id: BootId,
     ) {
         // The node must prove again that its group with this id is the same group as this one.
         self.stamps.forget(node);
@@ -43,13 +43,9 @@ impl Group {
     ///
     /// The reminder must precede all other messages. So this function calls the Raft core directly: `Group::step` would
     /// first process elapsed timer ticks, which could send messages.
-    pub(crate) fn queue_reminders(
-        &mut self,
-        peers: &mut Peers,
-        node: NodeId,
-        boot_id: ProcessLife,
-    ) {
-        if mutant::is(Mutant::SameLifeTrusted) && self.peer_boot_ids.get(&node) == Some(&boot_id) {
+    pub(crate) fn queue_reminders(&mut self, peers: &mut Peers, node: NodeId, boot_id: BootId) {
+        if mutant::is(Mutant::SameBootIdTrusted) && self.peer_boot_ids.get(&node) == Some(&boot_id)
+        {
             return;
         }
         for number in self.members_on_node(node) {

@@ -70,7 +70,7 @@ use leader::LeaderState;
 use machine::MachineInstance;
 use margay_machine::Host;
 use margay_raft::{Configuration, Replica};
-use margay_types::{GroupId, History, Index, LogTime, NodeId, ProcessLife, Revision, Rules};
+use margay_types::{BootId, GroupId, History, Index, LogTime, NodeId, Revision, Rules};
 use margay_wire::client::ResponseHead;
 use margay_wire::refusal::Refusal;
 use members::Members;
@@ -123,7 +123,7 @@ pub(crate) struct Group {
     pub(super) tenure: Tenure,
     /// The last known boot id of each node that has a member. A different id shows that the node's process has
     /// restarted.
-    peer_boot_ids: BTreeMap<NodeId, ProcessLife>,
+    peer_boot_ids: BTreeMap<NodeId, BootId>,
     pub(crate) identity: Identity,
     /// Counts recent entries that took longer to apply than they should.
     pub(super) overruns: Overruns,

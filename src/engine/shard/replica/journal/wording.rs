@@ -104,10 +104,12 @@ pub(super) fn wording_of(request: &OperatorRequest, nodes: &NodeStates) -> Optio
             Wording::for_enum(it, format!("bootstrap cluster {name}"))
         }
         Operation::KeyspaceCreate(it) => Wording::for_enum(it, describe_creation(it)),
-        Operation::KeyspaceCreateSpread(it) => Wording::for_enum(it, describe_creation(&it.asked)),
+        Operation::KeyspaceCreateSpread(it) => {
+            Wording::for_enum(it, describe_creation(&it.request))
+        }
         Operation::KeyspaceRestore(it) => {
             skip_dry_run(it.intent)?;
-            Wording::for_enum(it, format!("restore keyspace {}", it.asked.name))
+            Wording::for_enum(it, format!("restore keyspace {}", it.request.name))
         }
         Operation::BackupStep(it) => {
             // Log one request for each backup. A backup begins by pinning a checkpoint of group 0, the metadata group.

@@ -25,7 +25,7 @@ use crate::shard::replica::{Group, Leader, ShardContext, Task};
 use margay_raft::{ChangeError, LearnerIntent, Member, MemberProgress, TargetMembers};
 use margay_types::mutant::{self, Mutant};
 use margay_types::{GroupId, Index, NodeId, ReplicaNumber, Revision, Rules};
-use margay_wire::peer::{Filling, Hold, Report, StepWord, Wishes};
+use margay_wire::peer::{Filling, Hold, Report, StepMessage, Wishes};
 
 /// For this long after an invitation, the leader probes the new replica on every `poll_change`, instead of waiting for
 /// its next heartbeat. This applies only while the leader has a request from group 0.
@@ -531,7 +531,7 @@ impl Leader<'_> {
         if let Some(change) = &mut self.state.reconfiguration.0 {
             change.reported = Some((report.actual.index, context.alarms.tick()));
         }
-        context.steps.queue_message(to, StepWord::Report(report));
+        context.steps.queue_message(to, StepMessage::Report(report));
     }
 
     /// Estimates how many bytes the learner `member` has received, and how many it still needs in order to catch up.

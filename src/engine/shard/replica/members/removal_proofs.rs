@@ -8,7 +8,7 @@ use crate::shard::parts::{Environment, PeerId};
 use crate::shard::replica::{Group, Leader, ShardContext};
 use margay_raft::Lineage;
 use margay_types::{GroupId, NodeId};
-use margay_wire::peer::{Proof, RemovalWord, write_removal_word};
+use margay_wire::peer::{Proof, RemovalMessage, write_removal_message};
 
 impl Leader<'_> {
     /// Returns a proof that the group has no member on `node`. Returns `None` in these cases:
@@ -39,7 +39,7 @@ impl Leader<'_> {
     pub(super) fn send_proof<S: Environment>(&self, context: &mut ShardContext<S>, node: NodeId) {
         if let Some(proof) = self.proof_for(node) {
             let peer = context.peers.peer_of(node, self.id());
-            send_removal_message(context, peer, &RemovalWord::Proofs(vec![proof]));
+            send_removal_message(context, peer, &RemovalMessage::Proofs(vec![proof]));
         }
     }
 }
@@ -63,10 +63,10 @@ impl Group {
 pub(crate) fn send_removal_message<S: Environment>(
     context: &mut ShardContext<S>,
     peer: PeerId,
-    message: &RemovalWord,
+    message: &RemovalMessage,
 ) {
     let mut frame = Vec::new();
-    if write_removal_word(&mut frame, message).is_ok() {
+    if write_removal_message(&mut frame, message).is_ok() {
         context.peers.send_frame(peer, &frame, &mut context.outbox);
     }
 }

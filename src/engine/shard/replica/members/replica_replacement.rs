@@ -232,7 +232,7 @@ impl Leader<'_> {
     fn must_restart(&self, pending: &PendingReplacement) -> bool {
         let is_lost = |old: Member| !self.counts_for_quorum(&old, Index::ZERO);
         waits_for_newer(self.replica.configuration(), pending.new.number)
-            && self.stage_of(*pending) == ReplaceStep::Birth
+            && self.stage_of(*pending) == ReplaceStep::Creating
             && pending.old.is_some_and(is_lost)
     }
 
@@ -361,7 +361,7 @@ impl Leader<'_> {
         let pending = *all.first()?;
         let PendingReplacement { old, new } = pending;
         let stage = match self.stage_of(pending) {
-            ReplaceStep::Birth => "its node has not created it yet",
+            ReplaceStep::Creating => "its node has not created it yet",
             ReplaceStep::Filling => "it receives the log",
             ReplaceStep::Voters => "it has the log, and is about to vote",
         };
@@ -375,8 +375,8 @@ impl Leader<'_> {
         ))
     }
 
-    /// Returns the stage of a replacement: `Birth` while the new replica does not respond, `Filling` while it catches
-    /// up, and `Voters` once it can be promoted or the configuration is joint.
+    /// Returns the stage of a replacement: `Creating` while the new replica does not respond, `Filling` while it
+    /// catches up, and `Voters` once it can be promoted or the configuration is joint.
     fn stage_of(&self, pending: PendingReplacement) -> ReplaceStep {
         let mut progress = self.replica.progress();
         let found = progress.find(|member| member.number == pending.new.number);
@@ -387,7 +387,7 @@ impl Leader<'_> {
             |member: &MemberProgress| member.match_index >= self.replica.configuration_index();
         match found {
             _ if self.replica.configuration().is_joint() => ReplaceStep::Voters,
-            Some(member) if !is_there(&member) => ReplaceStep::Birth,
+            Some(member) if !is_there(&member) => ReplaceStep::Creating,
             Some(member) if has_entry(&member) && self.is_up_to_date(&member) => {
                 ReplaceStep::Voters
             }
@@ -407,7 +407,7 @@ impl Leader<'_> {
                 old: None,
                 new: **new,
             };
-            self.stage_of(pending) == ReplaceStep::Birth
+            self.stage_of(pending) == ReplaceStep::Creating
                 && configuration.intent_of(new.number) != Some(Purpose::Demoted)
                 // Shut down only one voter at a time, so invite only for the newest replacement.
                 && !waits_for_newer(configuration, new.number)

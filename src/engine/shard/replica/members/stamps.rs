@@ -25,7 +25,7 @@ use crate::shard::stored::recovery::DamagedGroup;
 use margay_types::mutant::{self, Mutant};
 use margay_types::{GroupId, History, NodeId, Rules, Stamp};
 use margay_wire::peer::{
-    Envelope, HistoryWord, StampWord, history, stamps, write_history, write_stamps,
+    Envelope, HistoryMessage, StampMessage, history, stamps, write_history, write_stamps,
 };
 use smallvec::SmallVec;
 use std::collections::BTreeMap;
@@ -291,7 +291,7 @@ fn send_stamps<S: Environment>(
     for stamps in stamps.chunks(STAMPS_PER_FRAME_MAX) {
         let stamps = stamps
             .iter()
-            .map(|&(group, stamp)| StampWord { group, stamp, asks });
+            .map(|&(group, stamp)| StampMessage { group, stamp, asks });
         write_stamps(&mut frames, &stamps.collect::<Vec<_>>());
     }
     if !frames.is_empty() {
@@ -327,14 +327,14 @@ pub(crate) fn on_peer_history<S: Environment>(
     damaged: &[DamagedGroup],
     peer: PeerId,
     body: &[u8],
-) -> Option<HistoryWord> {
+) -> Option<HistoryMessage> {
     let reported = history(body).ok()?;
     let (group, stamp, asks) = (reported.group, reported.stamp, reported.asks);
     if on_stamp(
         groups,
         context,
         peer,
-        StampWord { group, stamp, asks },
+        StampMessage { group, stamp, asks },
         reported.number,
     ) {
         send_stamps(groups, context, damaged, peer, &[group], false);
@@ -356,7 +356,7 @@ fn on_stamp<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
     peer: PeerId,
-    reported: StampWord,
+    reported: StampMessage,
     history: u32,
 ) -> bool {
     let is_right_connection = context.peers.peer_of(peer.node, reported.group) == peer;
@@ -375,8 +375,8 @@ fn on_stamp<S: Environment>(
     reported.asks || is_new_mismatch
 }
 
-fn history_message(group: &Group, asks: bool) -> HistoryWord {
-    let mut message = HistoryWord::default();
+fn history_message(group: &Group, asks: bool) -> HistoryMessage {
+    let mut message = HistoryMessage::default();
     message.group = group.id();
     message.stamp = group.stamps.stamp();
     message.asks = asks;

@@ -77,7 +77,7 @@ impl<S: Environment> Shard<S> {
         Status {
             version: self.context.facts.version.clone(),
             incarnation: self.context.facts.incarnation,
-            life: self.context.facts.boot_id,
+            boot_id: self.context.facts.boot_id,
             formation: self.manifest.formation(),
             address: self.context.facts.address.clone(),
             up_ms: up_ns / 1_000_000,

@@ -26,7 +26,7 @@ use margay_wire::client::{
     Listen, LooseCommand, Open, Query, Receipt, Renew, ResponseHead, keep_alive, write_detached,
 };
 use margay_wire::code::Code;
-use margay_wire::frame::{AnyFrame, AnyKind, Frame};
+use margay_wire::frame::{Frame, FrameKind};
 use margay_wire::refusal::Refusal;
 
 impl<S: Environment> Shard<S> {
@@ -70,12 +70,8 @@ impl<S: Environment> Shard<S> {
 
     /// Handles a frame from a client or an operator. The frame is forwarded if it belongs to another shard of this
     /// node.
-    pub fn on_client_frame(
-        &mut self,
-        connection: ConnectionId,
-        frame: &Frame<'_, impl Copy + Into<AnyKind>>,
-    ) {
-        if let Err(refusal) = self.route_client_frame(connection, &frame.any()) {
+    pub fn on_client_frame(&mut self, connection: ConnectionId, frame: &Frame<'_>) {
+        if let Err(refusal) = self.route_client_frame(connection, frame) {
             let to = Requester {
                 connection,
                 request: frame.request,
@@ -93,7 +89,7 @@ impl<S: Environment> Shard<S> {
     fn route_client_frame(
         &mut self,
         connection: ConnectionId,
-        frame: &AnyFrame<'_>,
+        frame: &Frame<'_>,
     ) -> Result<(), Refusal> {
         if !self.operators.kind_of(connection).may_send(frame.kind) {
             return Err(Refusal::BadRequest);
@@ -135,13 +131,13 @@ impl<S: Environment> Shard<S> {
     pub(crate) fn dispatch_client_frame(
         &mut self,
         connection: ConnectionId,
-        frame: &AnyFrame<'_>,
+        frame: &Frame<'_>,
         decoded: DecodedRequest<'_>,
     ) {
         self.requests += 1;
-        let purpose = if frame.kind == AnyKind::Open {
+        let purpose = if frame.kind == FrameKind::Open {
             Purpose::Open
-        } else if frame.kind == AnyKind::Close {
+        } else if frame.kind == FrameKind::Close {
             Purpose::Close
         } else {
             Purpose::Output

@@ -10,11 +10,11 @@ use crate::shard::parts::links::sibling_window::SiblingWindow;
 use crate::shard::parts::{ConnectionId, Environment, SiblingMessage, SiblingPayload};
 use crate::shard::replica::ShardContext;
 use margay_types::{NodeId, ShardId};
-use margay_wire::peer::StepWord;
+use margay_wire::peer::StepMessage;
 use margay_wire::refusal::Refusal;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The size that flow control assumes for a *step message* (`StepWord`), a message about one step of a membership
+/// The size that flow control assumes for a *step message* (`StepMessage`), a message about one step of a membership
 /// change.
 pub(super) const STEP_MESSAGE_BYTES: usize = 256;
 
@@ -64,7 +64,7 @@ impl Siblings {
         context: &mut ShardContext<S>,
         shard: ShardId,
         node: Option<NodeId>,
-        message: StepWord,
+        message: StepMessage,
     ) {
         if self.ready.contains(&shard) && self.unacked_bytes.try_reserve(shard, STEP_MESSAGE_BYTES)
         {

@@ -327,7 +327,7 @@ impl<S: Environment> Shard<S> {
         NodeInfo {
             version: self.context.facts.version.clone(),
             incarnation: self.context.facts.incarnation,
-            life: self.context.facts.boot_id,
+            boot_id: self.context.facts.boot_id,
             formation: self.manifest.formation(),
             address: self.context.facts.address.clone(),
             shards: self.context.facts.shard_count,

@@ -2,7 +2,7 @@
 //!
 //! The runtime owns the sockets. It asks the shard whether to admit a peer, and reports when a connection opens or
 //! closes. Admission matters because a data directory can be copied. Two processes, called *twins*, then claim to be
-//! the same node. They differ in their *boot id* (`ProcessLife`), which identifies one run of a process.
+//! the same node. They differ in their *boot id* (`BootId`), which identifies one run of a process.
 //!
 //! The *table of nodes* lists the members of the cluster. A node can be dropped from it by a removal or by a *forced
 //! recovery*, in which an operator gives up lost nodes so that the cluster continues without its quorum. A dropped node
@@ -22,12 +22,12 @@ use crate::shard::replica::{Groups, ShardContext, cleaning, divergence, quiescen
 use crate::shard::turn::shard::Shard;
 use crate::storage::record::{self, RecordView};
 use margay_raft::AppendEntries;
-use margay_types::{Incarnation, ProcessLife, Rules};
-use margay_wire::AnyCode;
+use margay_types::{BootId, Incarnation, Rules};
+use margay_wire::Code;
 use margay_wire::admin::NodeTable;
-use margay_wire::frame::{AnyFrame, AnyKind, Frame};
+use margay_wire::frame::{Frame, FrameKind};
 use margay_wire::hello::Counts;
-use margay_wire::peer::{Envelope, NodeWord, PeerFrame, StreamWord};
+use margay_wire::peer::{Envelope, NodeMessage, PeerFrame, StreamMessage};
 use smallvec::SmallVec;
 
 impl<S: Environment> Shard<S> {
@@ -41,9 +41,9 @@ impl<S: Environment> Shard<S> {
     pub fn admit_peer(
         &mut self,
         peer: PeerId,
-        boot_id: ProcessLife,
+        boot_id: BootId,
         counts: Counts,
-    ) -> Result<(), AnyCode> {
+    ) -> Result<(), Code> {
         let is_suspect = nodes::is_suspect(&self.context, peer.node, counts);
         self.twins.admit(
             &mut self.context,
@@ -72,7 +72,7 @@ impl<S: Environment> Shard<S> {
     ///
     /// The runtime probes a node's address if two processes claim to be that node, or if a forced recovery gave the
     /// node up as lost.
-    pub fn on_probed(&mut self, incarnation: Incarnation, boot_id: ProcessLife) {
+    pub fn on_probed(&mut self, incarnation: Incarnation, boot_id: BootId) {
         if let Some(row) = self.context.nodes.given_up_row(incarnation) {
             self.twins
                 .on_given_up_answered(row, self.context.alarms.tick());
@@ -84,7 +84,7 @@ impl<S: Environment> Shard<S> {
 
     /// Called when a connection to a peer is established. Notifies the groups that use this connection: those whose
     /// replica on the peer's node would be on the peer's shard.
-    pub fn on_peer_up(&mut self, peer: PeerId, boot_id: ProcessLife) {
+    pub fn on_peer_up(&mut self, peer: PeerId, boot_id: BootId) {
         let (groups, context) = (&mut self.groups, &mut self.context);
         quiescence::wake_groups_relying_on(groups, context, peer);
         context.peers.on_up(peer, context.alarms.tick());
@@ -127,8 +127,8 @@ impl<S: Environment> Shard<S> {
     }
 
     /// Handles a frame from a peer. Ignores a frame that cannot be decoded, or is of a kind that peers do not send.
-    pub fn on_peer_frame(&mut self, peer: PeerId, frame: &Frame<'_, impl Copy + Into<AnyKind>>) {
-        let Ok(frame) = PeerFrame::decode(&frame.any()) else {
+    pub fn on_peer_frame(&mut self, peer: PeerId, frame: &Frame<'_>) {
+        let Ok(frame) = PeerFrame::decode(frame) else {
             return;
         };
         let (groups, context, repairs) = (&mut self.groups, &mut self.context, &mut self.repairs);
@@ -136,52 +136,23 @@ impl<S: Environment> Shard<S> {
             PeerFrame::Append(envelope, append, records) => {
                 self.on_peer_append(peer, envelope, &append, records);
             }
-            PeerFrame::Messages(messages) => {
-                let mut messages = messages.map_while(Result::ok).peekable();
-                while let Some((envelope, message)) = messages.next() {
-                    if let Some((next, _)) = messages.peek() {
-                        self.groups.prefetch_for_step(next.group);
-                    }
-                    let Some(group) = self.groups.get_mut(&envelope.group) else {
-                        continue;
-                    };
-                    if group.accept_message(&envelope, peer.node)
-                        && self.context.peers.peer_of(peer.node, envelope.group) == peer
-                    {
-                        let from = envelope.from;
-                        let from = group.attributed_sender(from);
-                        group.on_message(&mut self.context, from, message);
-                        self.serve_if_many();
-                    } else if group.must_ask_stamp(&envelope, peer.node) {
-                        stamps::ask_for_stamp(
-                            &self.groups,
-                            &mut self.context,
-                            self.repairs.damaged(),
-                            peer,
-                            envelope.group,
-                        );
-                    } else if envelope.to > group.replica.number()
-                        && group.stamps.is_trusted(peer.node)
-                    {
-                        self.repairs.on_outdated(envelope.group);
-                    }
-                }
-            }
+            PeerFrame::Messages(messages) => self.on_peer_messages(peer, messages),
             PeerFrame::Chains(body) => divergence::on_chains(groups, context, peer, body),
-            // Whether the peer has free space for commands.
-            PeerFrame::Room(body) => space::on_peer_space(context, peer, body),
+            PeerFrame::FreeSpace(body) => space::on_peer_space(context, peer, body),
             // The peer's heartbeat. It also names the groups that become idle and stop their own heartbeats, or resume
             // them.
-            PeerFrame::Rest(body) => quiescence::on_shard_heartbeat(groups, context, peer, body),
+            PeerFrame::Quiescence(body) => {
+                quiescence::on_shard_heartbeat(groups, context, peer, body)
+            }
             PeerFrame::Invitation(body) => self.on_invitation(peer, body),
             PeerFrame::Stamps(body) => {
                 stamps::on_peer_stamps(groups, context, repairs.damaged(), peer, body)
             }
             PeerFrame::History(body) => self.on_peer_history(peer, body),
-            // One message in the transfer of a checkpoint.
             PeerFrame::Stream(message) => on_peer_stream(groups, context, peer, &message),
-            // Requests to replace the damaged replicas of the peer.
-            PeerFrame::Pleas(body) => repair::on_replacement_requests(groups, context, peer, body),
+            PeerFrame::RepairRequests(body) => {
+                repair::on_replacement_requests(groups, context, peer, body)
+            }
             PeerFrame::Nodes(body) => self.on_node_message(peer, body),
             // The nodes whose data directories were replaced.
             PeerFrame::Places(body) => {
@@ -203,6 +174,38 @@ impl<S: Environment> Shard<S> {
             }
             // The enum is non-exhaustive, so this arm is required. Clippy warns if it matches a known frame.
             _ => {}
+        }
+    }
+
+    /// Hands each Raft message of a batch to its replica.
+    #[inline(always)]
+    fn on_peer_messages(&mut self, peer: PeerId, messages: margay_wire::peer::Messages<'_>) {
+        let mut messages = messages.map_while(Result::ok).peekable();
+        while let Some((envelope, message)) = messages.next() {
+            if let Some((next, _)) = messages.peek() {
+                self.groups.prefetch_for_step(next.group);
+            }
+            let Some(group) = self.groups.get_mut(&envelope.group) else {
+                continue;
+            };
+            if group.accept_message(&envelope, peer.node)
+                && self.context.peers.peer_of(peer.node, envelope.group) == peer
+            {
+                let from = envelope.from;
+                let from = group.attributed_sender(from);
+                group.on_message(&mut self.context, from, message);
+                self.serve_if_many();
+            } else if group.must_ask_stamp(&envelope, peer.node) {
+                stamps::ask_for_stamp(
+                    &self.groups,
+                    &mut self.context,
+                    self.repairs.damaged(),
+                    peer,
+                    envelope.group,
+                );
+            } else if envelope.to > group.replica.number() && group.stamps.is_trusted(peer.node) {
+                self.repairs.on_outdated(envelope.group);
+            }
         }
     }
 
@@ -252,12 +255,12 @@ impl<S: Environment> Shard<S> {
     /// * the list of state machines that the peer's binary offers.
     fn on_node_message(&mut self, from: PeerId, body: &[u8]) {
         let system = &mut SystemGroup::of(&mut self.groups, &mut self.context);
-        match NodeWord::decode(body) {
-            Ok(NodeWord::Table(table)) => self.on_node_table(table),
-            Ok(NodeWord::Empty(revision)) => {
+        match NodeMessage::decode(body) {
+            Ok(NodeMessage::Table(table)) => self.on_node_table(table),
+            Ok(NodeMessage::Empty(revision)) => {
                 nodes::on_node_empty(system, &self.changes, from.node, &revision)
             }
-            Ok(NodeWord::Machines(offers)) => self.changes.on_machine_offers(from.node, offers),
+            Ok(NodeMessage::Machines(offers)) => self.changes.on_machine_offers(from.node, offers),
             Ok(_) | Err(_) => {}
         }
     }
@@ -278,9 +281,9 @@ impl<S: Environment> Shard<S> {
     }
 
     /// Handles the [`Shard::introduction`] of another node, which has arrived on a refused connection.
-    pub fn on_introduction(&mut self, frame: &AnyFrame<'_>) {
-        if frame.kind == AnyKind::PeerNodes
-            && let Ok(NodeWord::Table(table)) = NodeWord::decode(frame.body)
+    pub fn on_introduction(&mut self, frame: &Frame<'_>) {
+        if frame.kind == FrameKind::PeerNodes
+            && let Ok(NodeMessage::Table(table)) = NodeMessage::decode(frame.body)
         {
             self.on_node_table(table);
         }
@@ -291,8 +294,8 @@ impl<S: Environment> Shard<S> {
     /// A caller is trusted less than a node that this node has dialed, because it may run on a copy of a data
     /// directory. If an operator has run a forced recovery on such a copy, adopting the copy's table would shut down
     /// the real nodes. `nodes::find_copied_node` detects this case, and the table is then refused.
-    pub fn on_introduction_of_caller(&mut self, frame: &AnyFrame<'_>) {
-        if let Ok(NodeWord::Table(table)) = NodeWord::decode(frame.body)
+    pub fn on_introduction_of_caller(&mut self, frame: &Frame<'_>) {
+        if let Ok(NodeMessage::Table(table)) = NodeMessage::decode(frame.body)
             && let Some(node) = nodes::find_copied_node(&self.context, &table)
         {
             return self.twins.on_recovered_copy(&mut self.context, node);
@@ -310,7 +313,7 @@ fn on_peer_stream<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
     peer: PeerId,
-    message: &StreamWord<'_>,
+    message: &StreamMessage<'_>,
 ) {
     let id = message.envelope.group;
     if let Some(group) = groups.get_mut(&id)

@@ -28,7 +28,7 @@ use margay_wire::admin::OperatorRequest;
 use margay_wire::client::{
     Attachment as AttachmentNumber, ClientRequest, KeepAlive, KeepAliveItem, keep_alive,
 };
-use margay_wire::frame::{AnyFrame, AnyKind, header};
+use margay_wire::frame::{Frame, FrameKind, header};
 use margay_wire::refusal::Refusal;
 use margay_wire::splitter::Splitter;
 use std::collections::BTreeMap;
@@ -127,7 +127,7 @@ impl<S: Environment> Shard<S> {
         if !self.context.attachments.is_open(connection) {
             self.context.attachments.on_open(connection);
         }
-        for frame in Splitter::default().split_any(bytes).flatten() {
+        for frame in Splitter::default().split(bytes).flatten() {
             self.dispatch_client_frame(connection, &frame, DecodedRequest::decode(&frame));
         }
     }
@@ -159,7 +159,7 @@ impl<S: Environment> Shard<S> {
     pub(crate) fn forward_if_remote(
         &mut self,
         connection: ConnectionId,
-        frame: &AnyFrame<'_>,
+        frame: &Frame<'_>,
         decoded: &DecodedRequest<'_>,
     ) -> Result<bool, Refusal> {
         if self.context.facts.shard_count == 1 {
@@ -185,7 +185,7 @@ impl<S: Environment> Shard<S> {
                     let mut bytes = Vec::new();
                     KeepAlive::write(&mut bytes, frame.request, items.into_iter());
                     if shard == self.context.facts.shard {
-                        for part in Splitter::default().split_any(&bytes).flatten() {
+                        for part in Splitter::default().split(&bytes).flatten() {
                             self.dispatch_client_frame(
                                 connection,
                                 &part,
@@ -207,7 +207,7 @@ impl<S: Environment> Shard<S> {
 
     /// Returns the shard that a frame belongs to. A malformed frame is refused on this shard, except that a malformed
     /// request about the whole cluster goes to shard 0.
-    fn owner_of_frame(&self, kind: AnyKind, decoded: &DecodedRequest<'_>) -> OwningShard {
+    fn owner_of_frame(&self, kind: FrameKind, decoded: &DecodedRequest<'_>) -> OwningShard {
         let shard = match decoded {
             DecodedRequest::Client(ClientRequest::KeepAlive(items)) => {
                 return self.owner_of_keep_alive(items);
@@ -272,7 +272,7 @@ impl<S: Environment> Shard<S> {
             .copy_if_overdue(self.context.alarms.tick())
         {
             for (to, bytes) in self.map_fallback.take_held() {
-                for frame in Splitter::default().split_any(&bytes).flatten() {
+                for frame in Splitter::default().split(&bytes).flatten() {
                     self.dispatch_client_frame(
                         to.connection,
                         &frame,

@@ -24,7 +24,7 @@ use crate::shard::turn::shard::Shard;
 use margay_types::mutant::{self, Mutant};
 use margay_types::{GroupId, History, Index, ReplicaNumber, Rules, Stamp};
 use margay_wire::admin::Standing;
-use margay_wire::peer::{StepWord, invitation};
+use margay_wire::peer::{StepMessage, invitation};
 
 impl<S: Environment> Shard<S> {
     /// Handles a leader's invitation to create a replica on this node. An invitation that cannot be carried out now is
@@ -59,7 +59,7 @@ impl<S: Environment> Shard<S> {
         if new_replica.is_some() && !self.has_slot_for(group) && self.rules() >= Rules::MEMBERS {
             self.context
                 .steps
-                .queue_message(None, StepWord::NoSlot(group));
+                .queue_message(None, StepMessage::NoSlot(group));
         }
         let Some(new_replica) = new_replica.filter(|new_replica| self.make_space_for(new_replica))
         else {
@@ -156,7 +156,7 @@ impl<S: Environment> Shard<S> {
             (None, None) if !is_existing_group(&self.context, id, origin) => return false,
             (None, None) => ReplicaNumber::default(),
         };
-        if mutant::is(Mutant::BornTwice) {
+        if mutant::is(Mutant::CreatedTwice) {
             return number >= local;
         }
         number > local

@@ -30,7 +30,7 @@ use margay_machine::Host;
 use margay_raft::Replica;
 use margay_types::mutant::{self, Mutant};
 use margay_types::{GroupId, Index, LogTime, ShardId};
-use margay_wire::admin::system::{BirthSettings, Creations};
+use margay_wire::admin::system::{Creations, InitialSettings};
 use margay_wire::genesis::Genesis;
 use std::sync::Arc;
 
@@ -91,7 +91,7 @@ impl<S: Environment> Shard<S> {
         };
         self.membership.pending.is_stalled = false;
         let mut for_siblings = Vec::new();
-        // Caches the initial settings (`BirthSettings`) of the last keyspace that was looked up.
+        // Caches the initial settings (`InitialSettings`) of the last keyspace that was looked up.
         let mut settings: Option<(String, Option<Vec<u8>>)> = None;
         for creation in list.creations {
             let exists = self.groups.contains_key(&creation.group)
@@ -116,7 +116,7 @@ impl<S: Environment> Shard<S> {
                     new_replica.set_settings(settings)
                 }
                 Some(_) | None => {
-                    let request = BirthSettings { keyspace };
+                    let request = InitialSettings { keyspace };
                     let found = self.system().ask(&request).unwrap_or_default();
                     new_replica.set_settings(&found);
                     settings = Some((request.keyspace, found));

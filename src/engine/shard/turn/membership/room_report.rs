@@ -6,7 +6,7 @@ use crate::shard::parts::Environment;
 use crate::shard::replica::{ColdResult, Group, Groups, ShardContext};
 use crate::storage::Disk;
 use margay_types::{GroupId, NodeId};
-use margay_wire::peer::{Footprint, RoomReport, StepWord};
+use margay_wire::peer::{Footprint, RoomReport, StepMessage};
 
 /// The disk space that a log needs beyond the sizes of its states, in segments. It rounds up both its entries and its
 /// reserve for checkpoints to whole segments, and adds a margin to that reserve.
@@ -80,7 +80,7 @@ impl RoomReporter {
         };
         context
             .steps
-            .queue_message(Some(to), StepWord::Room(report));
+            .queue_message(Some(to), StepMessage::Room(report));
     }
 }
 

@@ -4,7 +4,7 @@
 //! (`Step`), which asks a group's leader to work towards those members. The group's leader answers with a `Report` of
 //! its current configuration, which group 0 acknowledges with `Noted`.
 //!
-//! All these are *step messages* (`StepWord`). Between nodes, they always travel from shard 0 to shard 0:
+//! All these are *step messages* (`StepMessage`). Between nodes, they always travel from shard 0 to shard 0:
 //!
 //! ```text
 //!   shard 0 of group 0's leader <──> shard 0 of the member's node <──> the shard that has the group
@@ -17,7 +17,7 @@ use crate::shard::parts::Environment;
 use crate::shard::replica::{Groups, ShardContext};
 use crate::shard::turn::shard::Shard;
 use margay_types::{GroupId, NodeId, ShardId};
-use margay_wire::peer::{Hint, Step, StepWord, step_word, write_step_word};
+use margay_wire::peer::{Hint, Step, StepMessage, step_message, write_step_message};
 
 impl<S: Environment> Shard<S> {
     /// Sends the step messages that were queued in this turn (iteration of the event loop).
@@ -34,7 +34,7 @@ impl<S: Environment> Shard<S> {
     }
 
     /// Passes a message on towards the node `to`. `None` stands for the node of the leader of group 0.
-    fn route_step_message(&mut self, to: Option<NodeId>, message: StepWord) {
+    fn route_step_message(&mut self, to: Option<NodeId>, message: StepMessage) {
         if self.context.facts.shard != ShardId::FIRST {
             return self.siblings.forward_step_message(
                 &mut self.context,
@@ -51,7 +51,7 @@ impl<S: Environment> Shard<S> {
             return self.on_step_message(node, message);
         }
         let mut frame = Vec::new();
-        if write_step_word(&mut frame, &message).is_ok() {
+        if write_step_message(&mut frame, &message).is_ok() {
             let context = &mut self.context;
             let peer = context.peers.peer_of(node, GroupId::SYSTEM);
             context.peers.send_frame(peer, &frame, &mut context.outbox);
@@ -60,7 +60,7 @@ impl<S: Environment> Shard<S> {
 
     /// Handles a message from another node. Only shard 0 accepts it.
     pub(crate) fn on_peer_step_message(&mut self, from: NodeId, body: &[u8]) {
-        if let Ok(message) = step_word(body)
+        if let Ok(message) = step_message(body)
             && self.context.facts.shard == ShardId::FIRST
         {
             self.on_step_message(from, message);
@@ -69,7 +69,7 @@ impl<S: Environment> Shard<S> {
 
     /// Handles a message from another shard of this node. On shard 0, the message is outgoing, and `node` is its
     /// destination. On any other shard, the message is incoming, and `node` is its sender.
-    pub(crate) fn on_sibling_step_message(&mut self, node: Option<NodeId>, message: StepWord) {
+    pub(crate) fn on_sibling_step_message(&mut self, node: Option<NodeId>, message: StepMessage) {
         match node.filter(|_| self.context.facts.shard != ShardId::FIRST) {
             Some(from) => self.on_step_message(from, message),
             None => self.context.steps.queue_message(node, message),
@@ -77,17 +77,19 @@ impl<S: Environment> Shard<S> {
     }
 
     /// Handles a message that the node `from` has sent to this node, or passes it to the shard that has its group.
-    fn on_step_message(&mut self, from: NodeId, message: StepWord) {
+    fn on_step_message(&mut self, from: NodeId, message: StepMessage) {
         match message {
-            StepWord::Step(Step { group, .. }) | StepWord::Noted(group, _)
+            StepMessage::Step(Step { group, .. }) | StepMessage::Noted(group, _)
                 if self.context.owning_shard(group) != self.context.facts.shard =>
             {
                 let owner = self.context.owning_shard(group);
                 self.siblings
                     .forward_step_message(&mut self.context, owner, Some(from), message);
             }
-            StepWord::Step(step) => deliver_step(&mut self.groups, &mut self.context, from, step),
-            StepWord::Noted(id, actual) => {
+            StepMessage::Step(step) => {
+                deliver_step(&mut self.groups, &mut self.context, from, step)
+            }
+            StepMessage::Noted(id, actual) => {
                 // Ignore the acknowledgement if the group has two conflicting histories, and this replica may have
                 // entries that the other history lacks. Group 0 may still switch to the other history. Such a conflict
                 // can arise when an operator forces a group to continue without its quorum.
@@ -99,28 +101,28 @@ impl<S: Environment> Shard<S> {
                     group.on_report_acknowledged(&actual);
                 }
             }
-            StepWord::Report(report)
+            StepMessage::Report(report)
                 if self.changes.on_group_report(
                     &mut SystemGroup::of(&mut self.groups, &mut self.context),
                     &report,
                 ) =>
             {
-                let noted = StepWord::Noted(report.group, report.actual);
+                let noted = StepMessage::Noted(report.group, report.actual);
                 self.context.steps.queue_message(Some(from), noted);
             }
-            StepWord::Hint(hint) => self.changes.on_group_hint(&mut self.context, from, hint),
-            StepWord::NoSlot(group) => self.changes.on_no_slot(&self.context, from, group),
-            StepWord::RoomWanted => {
+            StepMessage::Hint(hint) => self.changes.on_group_hint(&mut self.context, from, hint),
+            StepMessage::NoSlot(group) => self.changes.on_no_slot(&self.context, from, group),
+            StepMessage::RoomWanted => {
                 let is_first = self.context.facts.shard == ShardId::FIRST;
                 for shard in self.context.siblings().filter(|_| is_first) {
-                    let (context, message) = (&mut self.context, StepWord::RoomWanted);
+                    let (context, message) = (&mut self.context, StepMessage::RoomWanted);
                     self.siblings
                         .forward_step_message(context, shard, Some(from), message);
                 }
                 self.membership.room.on_request(&self.context, from);
             }
-            StepWord::Room(report) => self.changes.on_room_report(from, report),
-            StepWord::Report(_) => {}
+            StepMessage::Room(report) => self.changes.on_room_report(from, report),
+            StepMessage::Report(_) => {}
             // The enum is non-exhaustive, so this arm is required. Clippy warns if it matches a known message.
             _ => {}
         }
@@ -158,7 +160,7 @@ fn deliver_step<S: Environment>(
         }
         other @ (Some(_) | None) => {
             let leader = other.and_then(|group| group.routing().leader_node());
-            let hint = StepWord::Hint(Hint::new(step.group, leader));
+            let hint = StepMessage::Hint(Hint::new(step.group, leader));
             context.steps.queue_message(Some(from), hint);
         }
     }

@@ -35,7 +35,7 @@ use margay_raft::{Replica, Standing};
 use margay_types::mutant::{self, Mutant};
 use margay_types::{GroupId, History, ReplicaNumber, Rules, Term};
 use margay_wire::admin::Standing as GroupStanding;
-use margay_wire::peer::{Proof, RemovalWord, removal_word};
+use margay_wire::peer::{Proof, RemovalMessage, removal_message};
 use margay_wire::refusal::Refusal;
 use std::collections::BTreeMap;
 
@@ -170,7 +170,7 @@ impl Tombstones {
             };
             let to_ask: Vec<GroupId> = queried.iter().copied().filter(should_ask).collect();
             if !to_ask.is_empty() {
-                send_removal_message(context, peer, &RemovalWord::Doubts(to_ask));
+                send_removal_message(context, peer, &RemovalMessage::Doubts(to_ask));
             }
         }
     }
@@ -258,8 +258,8 @@ impl Tombstones {
 impl<S: Environment> Shard<S> {
     /// Handles a peer's removal query, or the proofs that a peer has sent.
     pub(crate) fn on_removal_message(&mut self, peer: PeerId, body: &[u8]) {
-        match removal_word(body) {
-            Ok(RemovalWord::Doubts(groups)) => {
+        match removal_message(body) {
+            Ok(RemovalMessage::Doubts(groups)) => {
                 let proof_of = |id: &GroupId| {
                     let leader = self.groups.get_mut(id)?.as_leader()?;
                     leader.proof_for(peer.node)
@@ -267,10 +267,10 @@ impl<S: Environment> Shard<S> {
                 let groups = groups.iter().take(REMOVAL_QUERY_GROUPS_MAX);
                 let proofs: Vec<Proof> = groups.filter_map(proof_of).collect();
                 if !proofs.is_empty() {
-                    send_removal_message(&mut self.context, peer, &RemovalWord::Proofs(proofs));
+                    send_removal_message(&mut self.context, peer, &RemovalMessage::Proofs(proofs));
                 }
             }
-            Ok(RemovalWord::Proofs(proofs)) => proofs.iter().for_each(|it| self.on_proof(it)),
+            Ok(RemovalMessage::Proofs(proofs)) => proofs.iter().for_each(|it| self.on_proof(it)),
             Ok(_) | Err(_) => {}
         }
     }

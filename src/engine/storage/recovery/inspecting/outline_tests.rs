@@ -15,8 +15,9 @@ use crate::storage::recovery::inspecting::flaws::{Flaw, FlawKind, flaws};
 use crate::storage::recovery::reading::summary::BatchSummary;
 use crate::storage::recovery::{GroupStatus, Peers, RecoveryOptions, recover};
 use crate::storage::segments::filling::format_log;
+use core::assert_matches;
 use margay_raft::{EntryKind, Position, WriteId};
-use margay_types::{GroupId, Incarnation, Index, LogTime, ProcessLife, ReplicaNumber, Term};
+use margay_types::{BootId, GroupId, Incarnation, Index, LogTime, ReplicaNumber, Term};
 use std::time::Duration;
 
 const GROUP: GroupId = GroupId::new(7);
@@ -42,7 +43,7 @@ fn written(entries: u64) -> TestDisk {
     run(format_log(&disk, directory(), 1, &options)).unwrap();
     let recovery = RecoveryOptions {
         log: options,
-        boot_id: ProcessLife::new(1),
+        boot_id: BootId::new(1),
         peers: Peers::Some,
     };
     let mut log = run(recover(disk.clone(), directory(), &recovery))
@@ -156,7 +157,7 @@ fn every_life_of_a_log_has_an_epoch_of_its_own() {
     for life in 2..=3 {
         let recovery = RecoveryOptions {
             log: LogOptions::small(),
-            boot_id: ProcessLife::new(life),
+            boot_id: BootId::new(life),
             peers: Peers::Some,
         };
         run(recover(disk.clone(), directory(), &recovery)).unwrap();
@@ -218,7 +219,7 @@ fn a_damaged_record_is_named_with_its_place() {
     );
     assert_eq!(sequence, Some(address.sequence));
     assert_eq!(at, Some((extent.segment, extent.offset + offset)));
-    assert!(matches!(status(&disk), GroupStatus::Damaged { .. }));
+    assert_matches!(status(&disk), GroupStatus::Damaged { .. });
 }
 
 #[test]

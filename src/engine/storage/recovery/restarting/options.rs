@@ -3,7 +3,7 @@
 use crate::storage::error::StorageError;
 use crate::storage::options::LogOptions;
 use crate::storage::recovery::analysis::verdict::GroupStatus;
-use margay_types::{GroupId, ProcessLife};
+use margay_types::{BootId, GroupId};
 use std::path::PathBuf;
 
 /// Whether other nodes may have copies of data that is damaged on this node.
@@ -21,7 +21,7 @@ pub struct RecoveryOptions {
     /// Settings of the recovered log.
     pub log: LogOptions,
     /// A random id that identifies this run of the process.
-    pub boot_id: ProcessLife,
+    pub boot_id: BootId,
     /// Whether other nodes may have copies of damaged data.
     pub peers: Peers,
 }

@@ -10,7 +10,7 @@ use crate::shard::replica::pressure::repacking::consent::{self, Consent};
 use crate::shard::replica::{Group, ShardContext};
 use crate::storage::{ChunkReader, Disk, StorageError};
 use margay_types::{GroupId, Index};
-use margay_wire::peer::{KeptSays, Repack};
+use margay_wire::peer::{KeptBody, Repack};
 use std::cell::OnceCell;
 use std::rc::Rc;
 
@@ -168,8 +168,8 @@ impl RepackAttempt {
                 return RepackAction::Drop;
             }
             Some(leader) => {
-                // `Repack` messages are sent as a variant of `KeptSays`, although they are not about kept entries.
-                group.send_kept(context, leader, &KeptSays::Repack(Repack::Asks(now_ns)))
+                // `Repack` messages are sent as a variant of `KeptBody`, although they are not about kept entries.
+                group.send_kept(context, leader, &KeptBody::Repack(Repack::Asks(now_ns)))
             }
             None => {}
         }

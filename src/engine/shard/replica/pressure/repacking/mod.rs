@@ -31,7 +31,7 @@ use crate::storage::Disk;
 use attempt::{RepackAction, RepackAttempt};
 use consent::Consent;
 use margay_types::{GroupId, Index, Rules};
-use margay_wire::peer::{Envelope, KeptSays, Repack};
+use margay_wire::peer::{Envelope, KeptBody, Repack};
 use std::collections::BTreeMap;
 
 /// Decides when a shard repacks its states, and runs the passes over them.
@@ -152,7 +152,7 @@ impl Repacker {
                 // a leader of an older release never responds.
                 (Consent::Given | Consent::Refused, _) => return,
             };
-            group.send_kept(context, envelope.from, &KeptSays::Repack(answer));
+            group.send_kept(context, envelope.from, &KeptBody::Repack(answer));
         } else if group.replica.leader() != Some(envelope.from) {
             return;
         }

@@ -1,6 +1,7 @@
 //! Tests of the repeater, with a small server that runs in the test.
 
 use super::*;
+use core::assert_matches;
 use margay_types::{ClientId, Index, SequenceNumber, SessionId, Term};
 use margay_wire::client::{
     Attached, Attachment, ResponseHead, write_attached, write_done, write_refusal,
@@ -123,5 +124,5 @@ fn a_refusal_is_given_up_and_proves_nothing() {
             RepeatResult::Output(..) => true,
         },
     );
-    assert!(matches!(found, RepeatResult::GivenUp(_)));
+    assert_matches!(found, RepeatResult::GivenUp(_));
 }

@@ -95,6 +95,7 @@ impl Totals {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use core::assert_matches;
 
     #[test]
     fn totals_that_grow_with_the_index_pass_in_any_order_of_arrival() {
@@ -123,7 +124,7 @@ mod tests {
             let mut totals = Totals::new(4);
             totals.on_total(first.0, first.1).expect("the first one");
             let fault = totals.on_total(second.0, second.1);
-            assert!(matches!(fault, Err(TotalsViolation::OutOfOrder { .. })));
+            assert_matches!(fault, Err(TotalsViolation::OutOfOrder { .. }));
         }
     }
 }

@@ -152,9 +152,7 @@ impl AnswerChecker<'_> {
             Job::Renew(key, lease) => {
                 let is_alive = LeaseResponse::decode(bytes)?.ttl > 0;
                 follow_up(Job::Revoke(key, lease));
-                is_alive
-                    .then_some(())
-                    .ok_or_else(|| format!("lease {lease} has ended early"))
+                is_alive.ok_or_else(|| format!("lease {lease} has ended early"))
             }
             Job::Revoke(..) => Ok(()),
             Job::Watch(watcher) => self.on_watch_response(watcher, &WatchResponse::decode(bytes)?),

@@ -121,7 +121,6 @@ impl Ledger {
         }
         self.written_revisions
             .insert(revision)
-            .then_some(())
             .ok_or_else(|| format!("two writes got revision {revision}"))
     }
 
@@ -134,7 +133,6 @@ impl Ledger {
     pub(super) fn on_replaced(&mut self, revision: u64) -> CheckResult {
         self.replaced_revisions
             .insert(revision)
-            .then_some(())
             .ok_or_else(|| format!("two transactions replaced revision {revision}"))
     }
 
@@ -146,7 +144,7 @@ impl Ledger {
             return Err(format!("key {key} is missing, or has the value of another"));
         };
         self.record_version(key, revision, began_ns);
-        (revision >= floor).then_some(()).ok_or_else(|| {
+        (revision >= floor).ok_or_else(|| {
             format!("a read got revision {revision} of key {key}, after {floor} was acknowledged")
         })
     }

@@ -390,7 +390,7 @@ impl Run {
         }
         let are_unset = self.sides().is_none() && self.fault.is_empty() && self.fail_if.is_empty();
         let text = "pairs, --fault and --fail-if belong to `run`; this verb is judged by --slo";
-        are_unset.then_some(()).ok_or(text)
+        are_unset.ok_or(text)
     }
 
     /// Fails if options contradict each other, or if a value is unusable, such as a `--duration` of 0. A

@@ -6,6 +6,7 @@ use crate::fake_server::{Add, Counter, GROUP, Get, TIMEOUT, dead_address, keyspa
 use crate::operator::{self, OperatorError};
 use crate::options::Options;
 use crate::typed::Session;
+use core::assert_matches;
 use margay_types::{Index, OperationId};
 use margay_wire::Refusal;
 use margay_wire::admin::{self, Formation, KeyspaceCreate, KeyspaceCreated};
@@ -82,10 +83,7 @@ fn nobody_listening_is_not_reached() {
     let conclusion = error.as_ref().map(ClientError::conclusion);
     assert_eq!(conclusion, Some(Conclusion::NotApplied), "{error:?}");
     let error = operator::node_info(&address, TIMEOUT).expect_err("nobody listens");
-    assert!(
-        matches!(error, OperatorError::NotReached { .. }),
-        "{error:?}"
-    );
+    assert_matches!(error, OperatorError::NotReached { .. });
 }
 
 #[test]

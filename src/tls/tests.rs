@@ -2,6 +2,7 @@
 
 use crate::issue::{Authority, IssuedCertificate, valid_for};
 use crate::*;
+use core::assert_matches;
 use proptest::prelude::*;
 use std::fs;
 use std::ops::RangeInclusive;
@@ -317,10 +318,8 @@ fn a_server_takes_no_certificate_that_its_clients_would_refuse() {
     let store = Store::open(save(&["door.example", "10.0.0.1"]), Usage::Server).unwrap();
     let refuses = |hosts: &[&str], words: &str| {
         save(hosts);
-        assert!(
-            matches!(store.reload(), ReloadResult::Refused(it) if it.reason.contains(words)),
-            "{words}"
-        );
+        assert_matches!(store.reload(), ReloadResult::Refused(it) if it.reason.contains(words),
+            "{words}");
     };
     refuses(&[], "for servers");
     refuses(&["other.example"], "none of the hosts");

@@ -47,7 +47,7 @@ fn endpoints_of_two_clusters_are_told_apart_by_name() {
     eventually("a leader of the other cluster", || {
         let health = margay(&["health", "-e", &two]).output();
         let health = health.expect("the binary was built");
-        health.status.success().then_some(()).ok_or(health)
+        health.status.success().ok_or(health)
     });
     for endpoints in [format!("{one},{two}"), format!("{two},{one}")] {
         for verb in [&["health"][..], &["health", "--wait"], &["status"]] {

@@ -27,7 +27,7 @@ fn a_capped_backup_shows_in_the_status_and_in_the_metrics() {
         let status = cluster.succeeds(&["status"]);
         let is_shown = status.contains("node 1   background operator")
             && status.contains("allowance 2.0 MiB/s, limited by disk.background_bandwidth");
-        is_shown.then_some(()).ok_or(status)
+        is_shown.ok_or(status)
     });
     http.measures(r#"margay_background_limit{limit="cap"}"#, |it| it == 1.0);
     backup.demand_exit(0);

@@ -74,7 +74,7 @@ fn a_deletion_needs_the_quorum_of_each_group_and_can_be_repeated_after_an_interr
     eventually("the group is sealed", || {
         let leader = cluster.nodes[cluster.leader(seal.group)].address();
         let answer = ask(&leader, &seal, Deadline::after(Duration::from_secs(5)));
-        matches!(answer, Ok(true)).then_some(()).ok_or(answer)
+        matches!(answer, Ok(true)).ok_or(answer)
     });
     let (code, text) = printed(&cluster, &["kv", "get", "kv", "key"]);
     assert!(code == Some(5) && text.contains("deleted"), "{text}");

@@ -120,7 +120,7 @@ fn clients_and_silent_strangers_take_no_descriptor_from_files_and_peers() {
     let number = flooded.number().to_string();
     eventually("its lead", || {
         let moved = cluster.operator(&["group", "transfer", "1", "--to", &number]);
-        moved.status.success().then_some(()).ok_or(moved)
+        moved.status.success().ok_or(moved)
     });
     let mut load = Load::start(&cluster, large);
     load.advance(1);

@@ -34,9 +34,7 @@ fn processes(ready: &Value) -> Vec<Pid> {
 fn demand_gone(processes: &[Pid]) {
     for process in processes {
         let path = PathBuf::from(format!("/proc/{}", process.as_raw_nonzero()));
-        eventually("the end of a node", || {
-            (!path.exists()).then_some(()).ok_or(&path)
-        });
+        eventually("the end of a node", || (!path.exists()).ok_or(&path));
     }
 }
 
@@ -89,7 +87,7 @@ fn a_cluster_in_the_foreground_serves_survives_a_node_and_leaves_nothing() {
     eventually("a word of dev about it", || {
         let printed = dev.printed();
         let is_told = printed.contains("M160") && printed.contains(killed);
-        is_told.then_some(()).ok_or(printed)
+        is_told.ok_or(printed)
     });
 
     dev.tell(Signal::TERM);

@@ -305,17 +305,11 @@ fn a_node_whose_segments_are_all_deleted_writes_them_again() {
     node.resume();
     cluster.succeeds(&["kv", "put", "keys", "meanwhile", "two"]);
     eventually("it has noticed", || {
-        node.log()
-            .contains("of the log is gone")
-            .then_some(())
-            .ok_or(())
+        node.log().contains("of the log is gone").ok_or(())
     });
     eventually("it has written all again", || {
         let reasons = node.status()?.health;
-        reasons
-            .is_empty()
-            .then_some(())
-            .ok_or(format!("{reasons:?}"))
+        reasons.is_empty().ok_or(format!("{reasons:?}"))
     });
     cluster.nodes[0].kill();
     cluster.nodes[0].start();

@@ -184,9 +184,7 @@ impl Volume {
         command.args(["--mount", "sh", "-c", &script, text(node.data())]);
         let holder = Process::start(command, node.data().with_extension("mount"));
         eventually("a mount", || {
-            (holder.ended().is_some() || holder.log().contains("is-mounted"))
-                .then_some(())
-                .ok_or(kind)
+            (holder.ended().is_some() || holder.log().contains("is-mounted")).ok_or(kind)
         });
         if holder.ended().is_some() {
             skip(&format!("loop-{kind}"), &holder.log());

@@ -1,6 +1,7 @@
 //! Programs on Tokio that make more calls than any limit, drop them anywhere, and end without closing.
 
 use crate::harness::{Cluster, PATIENCE, eventually};
+use core::assert_matches;
 use margay_client::resources::lock::Locks;
 use margay_client::resources::map::{Get, Map, Put};
 use margay_client::resources::queue::Queues;
@@ -61,7 +62,7 @@ fn until_sessions_are(cluster: &Cluster, count: u32) {
     eventually("the end of the sessions", || {
         let groups = cluster.nodes[0].status().map_err(|_| u32::MAX)?.groups;
         let open: u32 = groups.iter().map(|it| it.sessions).sum();
-        (open == count).then_some(()).ok_or(open)
+        (open == count).ok_or(open)
     });
 }
 
@@ -221,10 +222,10 @@ fn a_watcher_knows_of_a_pause_before_its_task_has_run() {
             {}
             std::thread::sleep(Duration::from_secs(2));
             assert!(!watcher.is_current());
-            assert!(matches!(
+            assert_matches!(
                 cut(0, watcher.next()).await,
                 Some(Some(Ok(Update::Interrupted(_))))
-            ));
+            );
         }
     });
 }

@@ -139,7 +139,7 @@ fn a_watch_in_a_shell_catches_up_after_its_session_has_expired() {
     client.close().unwrap();
     eventually("no session is left", || {
         let sessions = crate::harness::replica(&cluster.nodes[0], KV)?.sessions;
-        (sessions == 0).then_some(()).ok_or(sessions.to_string())
+        (sessions == 0).ok_or(sessions.to_string())
     });
     cluster.succeeds(&["kv", "delete", "kv", "a/old"]);
     put("a/3", "3");

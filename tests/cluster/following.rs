@@ -38,7 +38,7 @@ fn a_watch_and_a_lock_go_on_while_all_their_nodes_are_replaced_at_new_addresses(
         cluster.nodes[at] = new;
         eventually("the replacement", || {
             let told = cluster.operator(&["node", "replace", &lost, &cluster.nodes[at].address()]);
-            told.status.success().then_some(()).ok_or(told)
+            told.status.success().ok_or(told)
         });
     }
     cluster.succeeds(&["kv", "put", "kv", "key", "followed"]);

@@ -17,9 +17,7 @@ fn is_blank(node: &Node) -> bool {
 }
 
 fn await_members(nodes: &[Node]) {
-    eventually("members", || {
-        (!nodes.iter().any(is_blank)).then_some(()).ok_or(())
-    });
+    eventually("members", || (!nodes.iter().any(is_blank)).ok_or(()));
 }
 
 fn lose_disk(node: &mut Node) {

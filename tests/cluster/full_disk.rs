@@ -146,7 +146,7 @@ fn a_node_on_a_full_disk_restarts_and_makes_room_by_itself() {
         let health = cluster.operator(&["health"]);
         let said = String::from_utf8_lossy(&health.stdout).into_owned();
         let is_told = said.contains("M212") && said.contains("are refused");
-        is_told.then_some(()).ok_or(said)
+        is_told.ok_or(said)
     });
     cluster.nodes[full].kill();
     cluster.nodes[full].start();
@@ -156,9 +156,7 @@ fn a_node_on_a_full_disk_restarts_and_makes_room_by_itself() {
     eventually("it goes on", || {
         let there = replica(&cluster.nodes[full], group)?;
         let led = replica(&cluster.nodes[cluster.leader(group)], group)?;
-        (there.applied >= wanted)
-            .then_some(())
-            .ok_or(format!("{there:?} {led:?}"))
+        (there.applied >= wanted).ok_or(format!("{there:?} {led:?}"))
     });
     let small = disk.used_bytes(&cluster.nodes[full]);
     disk.make_room(&cluster.nodes[full]);
@@ -166,7 +164,7 @@ fn a_node_on_a_full_disk_restarts_and_makes_room_by_itself() {
     eventually("a log that grows", || {
         load.advance(10);
         let bytes = disk.used_bytes(&cluster.nodes[full]);
-        (bytes > small).then_some(()).ok_or(bytes)
+        (bytes > small).ok_or(bytes)
     });
     cluster.nodes[away].start();
     load.finish();
@@ -245,7 +243,7 @@ fn demand_recovery_by_deleting(cluster: &Cluster, divisor: usize) {
     for key in 0..count / divisor {
         cluster.operator(&["kv", "delete", "kv", &key.to_string()]);
     }
-    eventually("a put", || is_put(0).then_some(()).ok_or(count));
+    eventually("a put", || is_put(0).ok_or(count));
 }
 
 #[test]
@@ -294,7 +292,7 @@ fn a_full_disk_is_emptied_by_acknowledging() {
         drained = taker.drain(drained).end;
         let mark = space(&cluster.nodes[0]);
         let is_done = drained == pushed && mark == Ok(SpaceMark::Free);
-        is_done.then_some(()).ok_or((drained, pushed, mark))
+        is_done.ok_or((drained, pushed, mark))
     });
     pusher.push(pushed..pushed + 128);
     assert_eq!(taker.drain(pushed), pushed..pushed + 128);
@@ -355,9 +353,7 @@ fn growth_skips_a_node_on_which_the_group_does_not_fit_until_it_has_room() {
         || {
             let said = String::from_utf8_lossy(&cluster.operator(&["health"]).stdout).into_owned();
             let counts = ["large", "small"].map(|it| replica_count(&cluster, it));
-            (said.contains("has no room for a replica") && counts == [1, 3])
-                .then_some(())
-                .ok_or((said, counts))
+            (said.contains("has no room for a replica") && counts == [1, 3]).ok_or((said, counts))
         },
     );
     assert!(
@@ -378,6 +374,6 @@ fn growth_skips_a_node_on_which_the_group_does_not_fit_until_it_has_room() {
     ]);
     eventually("the keyspace grows once it fits", || {
         let count = replica_count(&cluster, "large");
-        (count == 3).then_some(()).ok_or(count)
+        (count == 3).ok_or(count)
     });
 }

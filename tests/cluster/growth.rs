@@ -197,7 +197,7 @@ fn a_restore_gives_back_the_passive_replicas() {
         let shown = cluster.succeeds(&["group", "show", "2", "-o", "json"]);
         let count = |kind| shown.matches(&format!(r#""member_type":"{kind}""#)).count();
         let counts = ["voter", "passive"].map(count);
-        (counts == [3, 1]).then_some(()).ok_or(shown)
+        (counts == [3, 1]).ok_or(shown)
     });
 }
 
@@ -243,7 +243,7 @@ fn create_large(cluster: &Cluster, groups: &str) {
 fn await_in_health(cluster: &Cluster, words: &str) {
     eventually(words, || {
         let said = String::from_utf8_lossy(&cluster.operator(&["health"]).stdout).into_owned();
-        said.contains(words).then_some(()).ok_or(said)
+        said.contains(words).ok_or(said)
     });
 }
 
@@ -258,7 +258,7 @@ fn many_groups_grow_only_as_far_as_the_new_nodes_never_fill_up() {
     await_in_health(&cluster, "has no room for a replica");
     eventually("the first groups have grown", || {
         let count = replica_count(&cluster, "large");
-        (count == 3).then_some(()).ok_or(count)
+        (count == 3).ok_or(count)
     });
     for node in &cluster.nodes {
         assert!(
@@ -284,7 +284,7 @@ fn a_replacement_that_lacks_memory_is_told_so() {
     let address = add_small_node(&mut cluster, "small");
     eventually("the loss is noticed", || {
         let output = cluster.operator(&["node", "replace", "3", &address, "--no-wait"]);
-        output.status.success().then_some(()).ok_or(output)
+        output.status.success().ok_or(output)
     });
     await_in_health(&cluster, "lacks the memory for its new replica");
     cluster.succeeds(&["kv", "put", "large", "a", "b"]);

@@ -37,7 +37,7 @@ fn a_client_whose_machine_vanished_loses_its_place() {
     demand_printed(&node, &["M409", &wire.here().to_string()]);
     eventually("the end of a half-open connection", || {
         let open = sockets(&node);
-        (open == before).then_some(()).ok_or(open)
+        (open == before).ok_or(open)
     });
     wire.mend();
     assert!(node.stop().success());
@@ -60,7 +60,7 @@ fn cluster_over(wire: &Wire) -> Cluster {
                 let named = named.map(|node| Ok(replica(node, group)?.leader));
                 let named: Vec<Option<NodeId>> = named.collect::<Result<_, String>>()?;
                 let is_one = named[0].is_some() && named.iter().all(|leader| *leader == named[0]);
-                is_one.then_some(()).ok_or(format!("{named:?}"))
+                is_one.ok_or(format!("{named:?}"))
             });
             return cluster;
         }
@@ -121,7 +121,7 @@ fn a_peer_whose_process_stands_still_is_named_as_one_that_does_not_read() {
         let mut printed = cluster.nodes[..2].iter().map(Node::log);
         let is_named = |line: &str| line.contains("M413") && line.contains(&deaf);
         let is_named = printed.any(|printed| printed.lines().any(is_named));
-        is_named.then_some(()).ok_or("nobody names it")
+        is_named.ok_or("nobody names it")
     });
     cluster.nodes[2].resume();
     load.advance(300);

@@ -121,9 +121,7 @@ fn a_watch_of_the_status_lives_through_an_outage_and_ends_with_its_reader() {
 
     let piped = Verb::of(&cluster, margay(&words));
     eventually("two rounds", || {
-        (piped.printed().matches("ADDRESS").count() >= 2)
-            .then_some(())
-            .ok_or(piped.printed())
+        (piped.printed().matches("ADDRESS").count() >= 2).ok_or(piped.printed())
     });
     assert!(!piped.printed().contains('\x1b'));
     piped.signal(Signal::TERM);
@@ -156,8 +154,6 @@ fn the_first_change_of_a_node_is_in_the_log_with_who_asked_for_it() {
         let is_told = logs
             .iter()
             .all(|log| log.matches("M250").count() == 1 && log.contains(") is draining"));
-        (is_told && logs.concat().contains("drain node 2 ("))
-            .then_some(())
-            .ok_or(logs)
+        (is_told && logs.concat().contains("drain node 2 (")).ok_or(logs)
     });
 }

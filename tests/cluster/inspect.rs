@@ -265,7 +265,7 @@ fn a_flipped_byte_in_the_middle_is_named_and_a_start_says_the_same() {
         let status = cluster.nodes[1].status()?;
         let mut named = status.health.iter();
         let is_named = named.any(|it| it.code == 210 && it.group == Some(group));
-        is_named.then_some(()).ok_or(format!("{:?}", status.health))
+        is_named.ok_or(format!("{:?}", status.health))
     });
 }
 

@@ -30,7 +30,7 @@ pub(crate) fn age(cluster: &Cluster) {
         cluster.nodes.iter().try_for_each(|node| {
             let found = replica(node, GROUP)?;
             let is_covered = found.checkpoint > pushed.applied;
-            is_covered.then_some(()).ok_or(format!("{found:?}"))
+            is_covered.ok_or(format!("{found:?}"))
         })
     });
 }
@@ -41,7 +41,7 @@ fn demand_items_of(cluster: &Cluster, place: usize, count: u64) {
     let number = cluster.nodes[place].number().to_string();
     eventually("its lead", || {
         let moved = cluster.operator(&["group", "transfer", "1", "--to", &number]);
-        moved.status.success().then_some(()).ok_or(moved)
+        moved.status.success().ok_or(moved)
     });
     assert_eq!(Queue::open(cluster, "jobs").drain(0), 0..count);
     cluster.demand_agreement(GROUP);
@@ -56,7 +56,7 @@ fn wait_for_segments(node: &Node, count: usize) {
     };
     eventually("segments that arrive", || {
         let begun = segments(node).filter(is_begun).count();
-        (begun >= count).then_some(()).ok_or(begun)
+        (begun >= count).ok_or(begun)
     });
 }
 

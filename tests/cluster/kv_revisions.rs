@@ -191,6 +191,6 @@ fn health_tells_that_a_store_is_full_until_it_has_room() {
     }
     crate::harness::eventually("health", || {
         let output = cluster.operator(&["health"]);
-        output.status.success().then_some(()).ok_or(output)
+        output.status.success().ok_or(output)
     });
 }

@@ -1,6 +1,7 @@
 //! The lock of the client library.
 
 use crate::harness::{Cluster, PATIENCE, eventually};
+use core::assert_matches;
 use margay_client::resources::lock::{Holder, Locks, Refused};
 use margay_client::sync::{Client, Keyspace};
 use margay_client::{LockError, LockLoss, LockState, Options, QueryLevel};
@@ -128,7 +129,7 @@ fn a_stopped_program_is_handed_no_stale_grant_and_knows_of_its_loss_at_once() {
     let _next = ["a", "b"].map(|name| others.lock(name).expect("its holder expires"));
     assert_eq!(held.check(), Err(LockLoss::Unconfirmed));
     let granted = runtime.block_on(request.granted());
-    assert!(matches!(granted, Err(LockError::Lost(_))), "{granted:?}");
+    assert_matches!(granted, Err(LockError::Lost(_)));
     assert_eq!(runtime.block_on(held.lost()), LockLoss::Unconfirmed);
 }
 
@@ -144,9 +145,7 @@ fn a_holder_that_is_cut_off_is_told_and_its_loss_is_final() {
     // The time of the group has stood still, so the session is confirmed again.
     let expiry_ns = held.expiry_ns();
     cluster.nodes[0].resume();
-    eventually("a renewal", || {
-        (held.expiry_ns() > expiry_ns).then_some(()).ok_or(())
-    });
+    eventually("a renewal", || (held.expiry_ns() > expiry_ns).ok_or(()));
     let next = locks(&cluster, "locks", LONG_MS).lock_within("a", PATIENCE);
     assert!(next.expect("a lost lock is released").fence() > held.fence());
     assert_eq!(held.state(), LockState::Lost(LockLoss::Unconfirmed));

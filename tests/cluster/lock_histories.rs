@@ -46,9 +46,7 @@ impl History {
     fn advance(&self) {
         let count = || self.operations.lock().expect("no client has failed").len();
         let wanted = count() + 200;
-        eventually("more operations", || {
-            (count() >= wanted).then_some(()).ok_or("too few")
-        });
+        eventually("more operations", || (count() >= wanted).ok_or("too few"));
     }
 }
 

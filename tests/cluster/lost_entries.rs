@@ -18,7 +18,7 @@ fn says(cluster: &Cluster, words: &str, code: i32) -> Result<String, String> {
 fn await_words(cluster: &Cluster, (command, code): (&str, i32), words: &str) {
     eventually(words, || {
         let said = says(cluster, command, code)?;
-        said.contains(words).then_some(()).ok_or(said)
+        said.contains(words).ok_or(said)
     });
 }
 

@@ -2,6 +2,7 @@
 
 use crate::harness::{Cluster, KEYSPACE, eventually, pass, replica, text};
 use crate::open_loop::generator;
+use core::assert_matches;
 use margay_types::{GroupId, Index};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
@@ -96,7 +97,7 @@ fn the_keys_of_a_load_can_be_read_by_name_in_a_spread_keyspace() {
     command.args(["--keyspace", "wide", "--machine", "map", "--keys", "12"]);
     command.args(["--clients", "3", "--warmup", "0s", "--check"]);
     let output = command.current_dir(cluster.directory()).output().unwrap();
-    assert!(matches!(output.status.code(), Some(0 | 11)), "{output:?}");
+    assert_matches!(output.status.code(), Some(0 | 11), "{output:?}");
     let listed = cluster.succeeds(&["kv", "list", "wide"]);
     let rows = listed.lines().skip(1);
     let keys: Vec<&str> = rows.filter_map(|it| it.split(' ').next()).collect();

@@ -197,7 +197,7 @@ fn full_nodes_refuse_live_and_go_on_after_deletions() {
     assert!(filler.put(0, PATIENCE));
     eventually("the refused key is not used up", || {
         let said = put_at_gateway(&cluster, KEYED);
-        said.contains("200 OK").then_some(()).ok_or(said)
+        said.contains("200 OK").ok_or(said)
     });
     assert!(cluster.nodes.iter().all(|it| it.is_running()));
     cluster.demand_agreement(GroupId::new(1));
@@ -312,7 +312,7 @@ fn a_limit_is_raised_and_outlives_a_restart_and_a_backup() {
             let shown = json(&cluster, &["keyspace", "show", name]);
             let is_so = shown["options"]["state_bytes_max"] == mebibytes << 20
                 && shown["groups"][1]["has_other_options"] == false;
-            is_so.then_some(()).ok_or(shown)
+            is_so.ok_or(shown)
         });
     }
     assert_eq!(taken(&mut Filler::open(&cluster, "larger")), 6);

@@ -10,6 +10,7 @@
 //! | `MARGAY_BACKUP_GROUPS` | groups in all three keyspaces | 6 |
 
 use crate::harness::{Cluster, eventually, margay, now, pass, text};
+use core::assert_matches;
 use margay_client::QueryLevel;
 use margay_client::resources::map::{Get, Map, Put};
 use margay_client::sync::{Client, Keyspace};
@@ -111,7 +112,7 @@ fn back_up(endpoints: &str, directory: PathBuf, acknowledged: &[AtomicU64; WRITE
     let mut command = margay(&["backup", "create", "--to", text(&directory), "-o", "json"]);
     let output = command.args(["-e", endpoints, "--timeout", "30s"]).output();
     let output = output.expect("it was built");
-    assert!(matches!(output.status.code(), Some(0 | 10)), "{output:?}");
+    assert_matches!(output.status.code(), Some(0 | 10), "{output:?}");
     eprint!("{}", String::from_utf8_lossy(&output.stderr));
     let report: Value = serde_json::from_slice(&output.stdout).expect("it is JSON");
     let is_of_one_moment = report["one_moment"].as_bool().expect("it says so");
@@ -179,11 +180,7 @@ fn take_backups(cluster: &mut Cluster, groups: u32, kill_period: Duration) -> Ve
         }
         eventually("each key is written", || {
             let has_all = |it: &AtomicU64| it.load(Ordering::Relaxed) >= KEYS;
-            acknowledged
-                .iter()
-                .all(has_all)
-                .then_some(())
-                .ok_or(&acknowledged)
+            acknowledged.iter().all(has_all).ok_or(&acknowledged)
         });
         let take = |number| {
             back_up(

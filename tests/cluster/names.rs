@@ -98,7 +98,7 @@ fn a_peer_whose_name_does_not_resolve_any_more_is_told_once_and_found_where_it_w
         cluster.operator(&["group", "transfer", &group.to_string(), "--to", "3"]);
         let leader = |node: &Node| replica(node, group).ok()?.leader.map(|it| it.number());
         let leaders: Vec<_> = cluster.nodes.iter().map(leader).collect();
-        (leaders == [Some(3); 3]).then_some(()).ok_or(leaders)
+        (leaders == [Some(3); 3]).ok_or(leaders)
     });
     let mut load = Load::start(&cluster, Shape::default());
     names.forget();
@@ -196,7 +196,7 @@ fn commands_use_the_endpoints_of_nodes_whose_own_addresses_do_not_work_from_here
         );
         let is_true = health.1.contains("M148") && !health.1.contains("M305");
         let is_named = put.0 == Some(4) && put.1.contains(&by_name(&cluster.nodes[leader]));
-        (is_true && is_named).then_some(()).ok_or((health, put))
+        (is_true && is_named).ok_or((health, put))
     });
 }
 

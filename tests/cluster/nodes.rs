@@ -222,7 +222,7 @@ fn a_clone_of_a_blank_directory_joins_and_replaces_as_a_node_of_its_own() {
     cluster.nodes[2] = replacement;
     eventually("the loss is noticed", || {
         let output = cluster.operator(&["node", "replace", "3", &cluster.nodes[2].address()]);
-        output.status.success().then_some(()).ok_or(output)
+        output.status.success().ok_or(output)
     });
     joined.start();
     cluster.succeeds(&["node", "join", &joined.address()]);
@@ -369,6 +369,6 @@ fn a_node_of_another_cluster_does_not_join() {
     eventually("the zone", || {
         let listed = one.succeeds(&["node", "list"]);
         let is_it = listed.contains("rack1") && listed.lines().count() == 2;
-        is_it.then_some(()).ok_or(listed)
+        is_it.ok_or(listed)
     });
 }

@@ -16,7 +16,7 @@ fn a_majority_that_forgot_is_named_and_the_history_with_the_answers_can_be_kept(
     // As leader, the third node would remember what the first promises after the copy, and notice that it forgot.
     eventually("the second node leads", || {
         let moved = cluster.operator(&["group", "transfer", "0", "--to", &remembers]);
-        moved.status.success().then_some(()).ok_or(moved)
+        moved.status.success().ok_or(moved)
     });
     cluster.nodes[0].stop();
     copy_data(&cluster.nodes[0]);
@@ -40,7 +40,7 @@ fn a_majority_that_forgot_is_named_and_the_history_with_the_answers_can_be_kept(
     cluster.nodes[1].spawn();
     eventually("the two histories are named", || {
         let said = cluster.nodes[1].log();
-        said.contains("M205").then_some(()).ok_or(said)
+        said.contains("M205").ok_or(said)
     });
     assert_eq!(
         cluster.operator_within(&["health"], "10s").status.code(),
@@ -57,10 +57,7 @@ fn a_majority_that_forgot_is_named_and_the_history_with_the_answers_can_be_kept(
             "recover", "apply", "--all", "--keep", &remembers, "--lost", &lost, "--yes",
         ]);
         let read = cluster.operator_within(&["kv", "get", "paid", "invoice"], "5s");
-        read.stdout
-            .starts_with(b"42")
-            .then_some(())
-            .ok_or((recovered, read))
+        read.stdout.starts_with(b"42").ok_or((recovered, read))
     });
 }
 
@@ -150,7 +147,7 @@ fn an_old_copy_of_a_sole_voter_neither_serves_old_data_nor_stops_the_others() {
     eventually("both replicas of the copy have stopped", || {
         let health = cluster.nodes[0].status()?.health;
         let stopped = health.iter().filter(|it| it.code == 205).count();
-        (stopped == 2).then_some(()).ok_or(format!("{health:?}"))
+        (stopped == 2).ok_or(format!("{health:?}"))
     });
     let read = cluster.succeeds(&["kv", "get", "users", "bob"]);
     assert_eq!(read.trim(), "paid");
@@ -158,9 +155,7 @@ fn an_old_copy_of_a_sole_voter_neither_serves_old_data_nor_stops_the_others() {
     eventually("only the copy is blamed", || {
         let said = String::from_utf8_lossy(&cluster.operator(&["health"]).stdout).into_owned();
         let has = |code| said.contains(code);
-        (has("M205") && !has("M305") && !has("M266"))
-            .then_some(())
-            .ok_or(said)
+        (has("M205") && !has("M305") && !has("M266")).ok_or(said)
     });
     for group in ["0", "1"] {
         cluster.succeeds(&["group", "replace", group, "--node", "1"]);

@@ -26,7 +26,7 @@ fn of_two_operators_who_drain_a_node_each_the_second_is_told_no() {
     cluster.succeeds(&["node", "drain", &first]);
     eventually("the first may stop", || {
         let checked = cluster.operator(&["node", "stop-check", &first]);
-        checked.status.success().then_some(()).ok_or(checked)
+        checked.status.success().ok_or(checked)
     });
     cluster.succeeds(&["node", "drain", &second]);
     let checked = cluster.operator(&["node", "stop-check", &second]);
@@ -74,11 +74,7 @@ fn no_verb_shuts_out_the_only_copy_of_a_group_without_naming_it() {
         eventually("the survivor has no leader", || {
             let refused = cluster.operator(&["recover", "apply", groups, "--lost", &both, "--yes"]);
             let said = String::from_utf8_lossy(&refused.stderr).into_owned();
-            named
-                .iter()
-                .all(|it| said.contains(it))
-                .then_some(())
-                .ok_or(refused)
+            named.iter().all(|it| said.contains(it)).ok_or(refused)
         });
     }
     // Nothing was changed, so the nodes return.
@@ -109,9 +105,7 @@ fn a_node_is_replaced_after_a_recovery_for_a_keyspace_that_was_made_since() {
             "--yes",
         ]);
         let said = String::from_utf8_lossy(&recovered.stdout).into_owned();
-        (said.contains("group 0 continues") && recovered.status.success())
-            .then_some(())
-            .ok_or(recovered)
+        (said.contains("group 0 continues") && recovered.status.success()).ok_or(recovered)
     });
     let mut given_up: Vec<Node> = cluster.nodes.drain(1..).collect();
     for (name, old) in [("a", 0), ("b", 1), ("c", 1)] {
@@ -195,7 +189,7 @@ fn a_recovery_names_its_losses_first_and_opens_no_connection_for_each_group() {
         let rows = String::from_utf8_lossy(&plan.stdout)
             .matches("  2  ")
             .count();
-        (rows > 100).then_some(()).ok_or(plan)
+        (rows > 100).ok_or(plan)
     });
     let before = connections_to(&cluster.nodes[0]);
     cluster.operator(&["recover", "plan"]);

@@ -1,6 +1,7 @@
 //! Sessions of the program's own, with threads and on Tokio: how they stand, and how they end.
 
 use crate::harness::{Cluster, Node, PATIENCE, Wire, eventually, replica};
+use core::assert_matches;
 use margay_client::resources::lock::Locks;
 use margay_client::resources::map::{Get, Map, Put};
 use margay_client::{
@@ -75,7 +76,7 @@ impl Scene {
         eventually("so many sessions", || {
             let sessions = replica(self.node(), GROUP)?.sessions;
             let is_it = sessions == count;
-            is_it.then_some(()).ok_or(sessions.to_string())
+            is_it.ok_or(sessions.to_string())
         });
     }
 }
@@ -101,7 +102,7 @@ fn a_session_that_is_cut_off_is_suspended_before_it_expires_and_never_opens_agai
             let states = [threads.state(), tasks.state()];
             let open = states.iter().filter(|it| **it == SessionState::Open);
             assert!(open.count() <= kept, "{states:?}, but {kept} are left");
-            (kept == 0).then_some(()).ok_or(kept.to_string())
+            (kept == 0).ok_or(kept.to_string())
         });
     });
     let suspended = Err(EventError::Suspended);
@@ -187,7 +188,7 @@ fn a_command_whose_time_ran_out_is_awaited_on_and_applied_once() {
     };
     let mut second = tasks.within(short).submit(&other);
     for fate in [first.wait(PATIENCE), scene.wait(second.next_fate())] {
-        assert!(matches!(fate, Fate::UnderWay(_)), "{fate:?}");
+        assert_matches!(fate, Fate::UnderWay(_));
     }
     scene.node().resume();
     for fate in [first.wait(PATIENCE), scene.wait(second.next_fate())] {

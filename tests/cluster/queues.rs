@@ -1,6 +1,7 @@
 //! Queues from the shell, and from both clients.
 
 use crate::harness::{Cluster, PATIENCE, Verb, eventually, margay, text};
+use core::assert_matches;
 use margay_client::QueueError;
 use margay_client::resources::queue::{Queues, Refused};
 use margay_client::sync::{Client, Queue};
@@ -278,10 +279,10 @@ fn a_taker_is_woken_gets_large_items_whole_and_cannot_acknowledge_with_an_old_fe
     let cluster = start(&[]);
     let (queue, large) = (jobs(&cluster), vec![7; (256 << 10) + 1]);
     let too_large = queue.push(&large);
-    assert!(matches!(
+    assert_matches!(
         too_large,
         Err(QueueError::Refused(Refused::ItemTooLarge { .. }))
-    ));
+    );
     let mut taker = queue.taker();
     assert_eq!(taker.take(1, PATIENCE, Duration::from_millis(20)), Ok(None));
     let id = queue.push_all([&large[1..]], Duration::from_millis(200));
@@ -447,12 +448,12 @@ fn a_job_that_kills_parallel_workers_runs_alone_from_its_third_try_on() {
         let crew = work(&cluster, &["--parallel", "3", "--lease", "2s"], &script);
         eventually("the bad job runs", || {
             let is_ready = strikes.exists() && (round > 1 || counts(&queue)[1] == 3);
-            is_ready.then_some(()).ok_or(counts(&queue))
+            is_ready.ok_or(counts(&queue))
         });
         crew.signal(Signal::KILL);
         drop(crew);
         eventually("its leases end", || {
-            (counts(&queue)[1] == 0).then_some(()).ok_or(counts(&queue))
+            (counts(&queue)[1] == 0).ok_or(counts(&queue))
         });
         std::fs::remove_file(&strikes).unwrap();
     }

@@ -69,7 +69,7 @@ fn a_passive_replica_serves_reads_and_events_and_a_node_without_one_is_refused()
         }
         // An event may cost it a receipt.
         let asked = requests(leader) - before;
-        (asked < 3 * ROUNDS).then_some(()).ok_or(asked)
+        (asked < 3 * ROUNDS).ok_or(asked)
     });
     // A listener outlives its replica.
     passive.pause();
@@ -101,7 +101,7 @@ fn reads_for_followers_without_a_session_spare_a_new_leader() {
     eventually("the hand-over", || {
         let to = next.number().to_string();
         let output = cluster.operator(&["group", "transfer", "2", "--to", &to]);
-        output.status.success().then_some(()).ok_or(output)
+        output.status.success().ok_or(output)
     });
     cluster.demand_agreement(GROUP);
     eventually("the leader is spared", || {
@@ -109,7 +109,7 @@ fn reads_for_followers_without_a_session_spare_a_new_leader() {
         let before = requests(next);
         (0..READS).for_each(|_| read().unwrap());
         let asked = requests(next) - before;
-        (asked < READS / 4).then_some(()).ok_or(asked)
+        (asked < READS / 4).ok_or(asked)
     });
 }
 
@@ -189,7 +189,7 @@ fn after_a_forced_recovery_a_token_covers_reads_without_a_session() {
     eventually("the recovery in the map", || {
         let map = operator::map(&[cluster.nodes[2].address()], PATIENCE).unwrap();
         let is_shown = map.group(GROUP).is_some_and(|it| it.incarnation == 1);
-        is_shown.then_some(()).ok_or(map)
+        is_shown.ok_or(map)
     });
     for has_session in [false, true] {
         let reader = connect(&cluster).session::<Map>("kv").unwrap();

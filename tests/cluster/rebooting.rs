@@ -23,12 +23,12 @@ fn a_node_may_stop_while_the_others_are_up_to_date_and_any_of_them_can_lead() {
             let output = cluster.operator(&["group", "transfer", "1", "--to", node]);
             let told = String::from_utf8_lossy(&output.stdout);
             let leads = told.starts_with(&format!("node {node} (")) && told.contains("leads");
-            leads.then_some(()).ok_or(output.clone())
+            leads.ok_or(output.clone())
         });
     }
     eventually("it is safe", || {
         let output = cluster.operator(&["node", "stop-check", first]);
-        output.status.success().then_some(()).ok_or(output)
+        output.status.success().ok_or(output)
     });
     let both = run(&cluster, &["node", "stop-check", first, second], 10);
     assert!(both.starts_with("safe to stop: no   2 groups"), "{both}");

@@ -1,6 +1,7 @@
 //! More than half of the nodes are lost, and an operator lets the groups continue.
 
 use crate::harness::{Cluster, Load, Shape, Verb, demand_logged, eventually};
+use core::assert_matches;
 use margay_types::{GroupId, NodeId};
 use std::time::Duration;
 
@@ -33,7 +34,7 @@ fn one_of_three_nodes_carries_on_alone_and_the_others_come_back_blank() {
     eventually("the groups are stuck", || {
         let plan = cluster.operator(&["recover", "plan", "1"]);
         let said = String::from_utf8_lossy(&plan.stdout).into_owned();
-        said.contains("--keep").then_some(()).ok_or(said)
+        said.contains("--keep").ok_or(said)
     });
     let unnamed = cluster.operator(&apply);
     let said = String::from_utf8_lossy(&unnamed.stderr).into_owned();
@@ -162,9 +163,7 @@ fn one_command_through_one_endpoint_recovers_five_nodes_and_the_lost_ones_end() 
                 .count()
         };
         let stuck = members.filter(|it| left(it) * 2 <= it.len()).count();
-        (plan["groups"].as_array().map(Vec::len) == Some(stuck))
-            .then_some(())
-            .ok_or(plan)
+        (plan["groups"].as_array().map(Vec::len) == Some(stuck)).ok_or(plan)
     });
     let apply = ["recover", "apply", "--all", "--empty", "--lost", &named];
     let preview = through_one(&apply);
@@ -190,7 +189,7 @@ fn one_command_through_one_endpoint_recovers_five_nodes_and_the_lost_ones_end() 
     }
     let read = |key: &String| {
         let read = through_one(&["kv", "get", "kv", key]);
-        assert!(matches!(read.status.code(), Some(0 | 10)), "{read:?}");
+        assert_matches!(read.status.code(), Some(0 | 10), "{read:?}");
         read.status.code()
     };
     let codes: Vec<_> = keys.iter().map(read).collect();
@@ -222,14 +221,14 @@ fn a_recovery_misses_no_group_while_its_survivor_listens() {
     eventually("group 0 is recovered", || {
         let done = cluster.operator(&[&apply[..], &["0", "--lose-writes"]].concat());
         let is_done = done.stdout.starts_with(b"group 0 continues");
-        is_done.then_some(()).ok_or(done)
+        is_done.ok_or(done)
     });
     cluster.nodes[survivor].kill();
     cluster.nodes[survivor].start();
     demand_logged(&cluster.nodes[survivor], "M230");
     eventually("the command succeeds", || {
         let done = cluster.operator_within(&[&apply[..], &["--all", "--empty"]].concat(), "3s");
-        done.status.success().then_some(()).ok_or(done)
+        done.status.success().ok_or(done)
     });
     cluster.succeeds(&["kv", "put", "single", "key", "value"]);
 }

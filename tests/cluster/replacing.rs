@@ -30,7 +30,7 @@ fn demand_health_under_load(cluster: &Cluster) {
         let report: Value = serde_json::from_slice(&told.stdout).unwrap_or_default();
         let reasons = report["reasons"].as_array();
         let is_well = reasons.is_some_and(|all| all.iter().all(|it| it["code"] == 216));
-        is_well.then_some(()).ok_or(told)
+        is_well.ok_or(told)
     });
 }
 
@@ -138,7 +138,7 @@ fn a_replacement_that_nobody_waits_for_ends_when_the_node_is_back() {
     eventually("health names the replacement", || {
         let told = cluster.operator(&["health"]);
         let told = String::from_utf8_lossy(&told.stdout).into_owned();
-        told.contains("M219").then_some(()).ok_or(told)
+        told.contains("M219").ok_or(told)
     });
     cluster.nodes[2].start();
     let waited = patient.and_then(Child::wait_with_output).expect("it ran");

@@ -148,7 +148,7 @@ fn another_shard_gives_a_confirmed_map_while_the_first_answers() {
     };
     eventually("a confirmed map", || {
         let map = client.ask(|out, request| fields.write_request(out, request), read);
-        (!map.is_unconfirmed).then_some(()).ok_or(Box::new(map))
+        (!map.is_unconfirmed).ok_or(Box::new(map))
     });
 }
 
@@ -199,9 +199,6 @@ fn every_shard_leads_its_share_and_the_list_shows_it() {
             *led.entry((group["leader"].as_u64(), group["shard"].as_u64()))
                 .or_insert(0) += 1;
         }
-        led.values()
-            .eq(&[3; 6])
-            .then_some(())
-            .ok_or(format!("{led:?}"))
+        led.values().eq(&[3; 6]).ok_or(format!("{led:?}"))
     });
 }

@@ -101,7 +101,7 @@ fn a_lease_counts_as_lost_before_a_node_with_a_fast_clock_deletes_its_keys() {
     client.close().unwrap();
     eventually("the end of the lease", || {
         let found = cluster.operator(&["kv", "get", "kv", "leader"]);
-        (found.status.code() == Some(10)).then_some(()).ok_or(found)
+        (found.status.code() == Some(10)).ok_or(found)
     });
     assert!(lease.check().is_err() && lease.expiry_ns() <= now_ns());
 }

@@ -1,6 +1,7 @@
 //! Much data in small segments: checkpoints are taken, old segments are used again, and nothing depends on them.
 
 use crate::harness::{Cluster, Load, Shape, bytes_below, eventually, replica, take_turn_alone};
+use core::assert_matches;
 use margay_client::Options;
 use margay_client::blocking::Client;
 use margay_client::typed::Session;
@@ -108,7 +109,7 @@ fn a_node_stops_while_it_writes_checkpoints_of_large_states() {
         for session in &sessions {
             let (key, value) = (&[key][..], &vec![key; 1_000_000][..]);
             let put = session.call(client, &Put { key, value });
-            assert!(matches!(put, Ok(Ok(_))), "{put:?}");
+            assert_matches!(put, Ok(Ok(_)));
         }
     }
     let ended = node.nodes[0].stop();

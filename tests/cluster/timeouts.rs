@@ -13,7 +13,7 @@ fn await_status(cluster: &Cluster, line: &str) {
     eventually(line, || {
         let status = printed(cluster, &["status"]);
         let is_there = status.lines().any(|it| it == line);
-        is_there.then_some(()).ok_or(status)
+        is_there.ok_or(status)
     });
 }
 

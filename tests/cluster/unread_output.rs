@@ -25,7 +25,6 @@ fn end_after(act: impl FnOnce(&Node, &Child)) -> ExitStatus {
             .join("log-0")
             .try_exists()
             .map_err(|error| error.to_string())?
-            .then_some(())
             .ok_or_else(String::new)
     });
     act(&node, &server);

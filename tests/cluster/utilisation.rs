@@ -48,7 +48,7 @@ fn the_busiest_group_of_a_shard_shows_in_the_status_the_metrics_and_the_page() {
             let groups = shards[1]["busiest_groups"].as_array().unwrap();
             let keyspaces: Vec<&Value> = groups.iter().map(|it| &it["keyspace"]).collect();
             let is_shown = keyspaces == ["hot"] && shards[0]["measured_ns"].as_u64() > Some(0);
-            is_shown.then_some(()).ok_or(status)
+            is_shown.ok_or(status)
         });
         let hot = r#"margay_shard_busiest_group_operations{shard="1",group="1",keyspace="hot"}"#;
         http.measures(hot, |it| it > 0.0);

@@ -327,6 +327,6 @@ fn a_watch_in_a_shell_names_each_large_value_that_it_leaves_out() {
         let is_named = |version| printed.contains(&format!("left out: version {version} of k"));
         // On a host that stalls for the whole timeout of the session, the watch catches up instead.
         let is_told = is_named(first) && is_named(second) || printed.contains("session has ended");
-        is_told.then_some(()).ok_or(printed.len())
+        is_told.ok_or(printed.len())
     });
 }

@@ -1,6 +1,7 @@
 //! What `etcd` and `dev --etcd` refuse before they serve, and the unit of a door.
 
 use super::{margay, margay_with};
+use core::assert_matches;
 use margay::testing::Cluster;
 use margay_client::operator::keyspace_create;
 use margay_wire::admin::{KeyspaceCreate, KeyspaceCreated};
@@ -64,10 +65,7 @@ fn a_keyspace_of_another_kind_or_a_missing_one_is_refused() {
         &wide,
         Duration::from_secs(60),
     );
-    assert!(
-        matches!(created, Ok(KeyspaceCreated::Created(_))),
-        "{created:?}"
-    );
+    assert_matches!(created, Ok(KeyspaceCreated::Created(_)));
     for (name, words) in [("a", "`map`"), ("b", "2 groups")] {
         let run = margay(&[
             "etcd",

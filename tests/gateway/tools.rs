@@ -8,7 +8,7 @@ use std::process::Command;
 fn works(command: &mut Command) -> Result<(), String> {
     let output = command.output().map_err(|error| error.to_string())?;
     let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    output.status.success().then_some(()).ok_or(said)
+    output.status.success().ok_or(said)
 }
 
 fn needed<T>(need: &str, found: Result<T, String>) -> Option<T> {

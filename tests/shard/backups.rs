@@ -5,6 +5,7 @@ use crate::client::{Client, GROUP, Told, formed, keyspace, leader_of};
 use crate::histories::write;
 use crate::shelf::{LARGE_BYTES, Shelves, view};
 use crate::world::World;
+use core::assert_matches;
 use margay_engine::limits::{BACKUP_CHUNKS_IN_FLIGHT_MAX, BACKUP_PIN_TIMEOUT_NS, BACKUP_PINS_MAX};
 use margay_engine::storage::record;
 use margay_machine::{CommandView, Outline, Stream};
@@ -134,12 +135,9 @@ impl Saved {
     pub(crate) fn new_cluster(&self, nodes: usize) -> World {
         let mut world = formed(nodes, 0);
         let created = ask(&mut world, &self.request(STATE));
-        assert!(
-            matches!(
-                created,
-                KeyspaceRestored::Answered(KeyspaceCreated::Created(_))
-            ),
-            "{created:?}"
+        assert_matches!(
+            created,
+            KeyspaceRestored::Answered(KeyspaceCreated::Created(_))
         );
         world.steps(20);
         world
@@ -251,7 +249,7 @@ fn a_few_chunks_of_a_pin_are_read_at_once() {
         let [served @ .., excess] =
             requests.map(|it| world.until("an answer", |world| operator.answer(world, it)));
         assert!(served.iter().all(|it| matches!(it, Told::Done(_))));
-        assert!(matches!(excess, Told::Refused(Refusal::NotReady { .. })));
+        assert_matches!(excess, Told::Refused(Refusal::NotReady { .. }));
     }
 }
 
@@ -276,8 +274,8 @@ fn a_batch_of_chunks_is_refused_as_far_as_it_exceeds_the_allowance() {
         [(); BACKUP_CHUNKS_IN_FLIGHT_MAX].map(|()| operator.send_admin(&mut world, &step));
     let [first, .., last] =
         requests.map(|it| world.until("an answer", |world| operator.answer(world, it)));
-    assert!(matches!(first, Told::Done(_)));
-    assert!(matches!(last, Told::Refused(Refusal::NotReady { .. })));
+    assert_matches!(first, Told::Done(_));
+    assert_matches!(last, Told::Refused(Refusal::NotReady { .. }));
 }
 
 #[test]
@@ -290,14 +288,11 @@ fn pins_are_limited_and_end_by_themselves() {
     pin(&mut world, 0, (GROUP, one_more - 1));
     for _ in 0..20 {
         let refused = back_up(&mut world, 0, (GROUP, one_more), BackupAction::Pin);
-        assert!(
-            matches!(refused, Err(Refusal::NotReady { .. })),
-            "{refused:?}"
-        );
+        assert_matches!(refused, Err(Refusal::NotReady { .. }));
     }
     world.steps(usize::try_from(BACKUP_PIN_TIMEOUT_NS / 10_000_000).unwrap());
     let ended = back_up(&mut world, 0, (GROUP, 0), BackupAction::Chunk(0));
-    assert!(matches!(ended, Ok(BackupAnswer::Ended(_))), "{ended:?}");
+    assert_matches!(ended, Ok(BackupAnswer::Ended(_)));
     pin(&mut world, 0, (GROUP, one_more));
 }
 
@@ -330,10 +325,7 @@ fn a_backup_ends_if_no_member_has_a_damaged_entry() {
     let (mut shelves, leader, _) = pinned_with_damage(&[0, 1, 2]);
     let first = BackupAction::Entries(OperationId::new(0), Index::ZERO);
     let ended = insist(&mut shelves.world, leader, (GROUP, 1), first);
-    assert!(
-        matches!(&ended, Ok(BackupAnswer::Ended(why)) if why.contains("no member")),
-        "{ended:?}"
-    );
+    assert_matches!(&ended, Ok(BackupAnswer::Ended(why)) if why.contains("no member"));
 }
 
 #[test]
@@ -386,5 +378,5 @@ fn a_pin_does_not_fill_the_log() {
         }
     }
     let ended = back_up(&mut shelves.world, 0, (GROUP, 1), BackupAction::Chunk(0));
-    assert!(matches!(ended, Ok(BackupAnswer::Ended(_))), "{ended:?}");
+    assert_matches!(ended, Ok(BackupAnswer::Ended(_)));
 }

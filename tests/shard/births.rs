@@ -3,6 +3,7 @@
 
 use crate::client::{Client, create, formed, group, keyspace, leader_of};
 use crate::world::World;
+use core::assert_matches;
 use margay_engine::storage::manifest::{ManifestCopy, ManifestKind};
 use margay_engine::storage::node_manifest::NodeManifest;
 use margay_simulation::disk_fault::FaultPlan;
@@ -87,12 +88,9 @@ fn groups_that_the_log_cannot_take_are_refused() {
     let mut world = formed(1, 0);
     let mut operator = Client::operate(&mut world, 0, 1);
     let answer = operator.admin(&mut world, &keyspace(1_000));
-    assert!(
-        matches!(
-            answer,
-            KeyspaceCreated::Refused(KeyspaceRefusal::BadGroupCount { max: 500.. })
-        ),
-        "{answer:?}"
+    assert_matches!(
+        answer,
+        KeyspaceCreated::Refused(KeyspaceRefusal::BadGroupCount { max: 500.. })
     );
 }
 

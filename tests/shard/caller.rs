@@ -4,6 +4,7 @@ use crate::client::{GROUP, leader_of};
 use crate::machine::Count;
 use crate::program::Program;
 use crate::world::World;
+use core::assert_matches;
 use margay_client::{
     Completion, Outcome, QueryKey, QueryLevel, Question, ReadAt, SessionKey, Strategy,
 };
@@ -78,7 +79,7 @@ impl Caller {
                     self.completed += 1;
                 }
                 Completion::Command { outcome, .. } => {
-                    assert!(matches!(outcome, Outcome::Done(_)), "{outcome:?}");
+                    assert_matches!(outcome, Outcome::Done(_));
                     self.completed += 1;
                 }
                 Completion::Lost { refusal, .. } => self.lost = Some(refusal),

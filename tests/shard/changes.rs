@@ -7,6 +7,7 @@ use crate::recovering::recover;
 use crate::replacing::{self, replace_node};
 use crate::upgrades::finalize;
 use crate::world::World;
+use core::assert_matches;
 use margay_engine::codes::Code;
 use margay_simulation::disk_fault::{CrashLoss, CrashOutcome};
 use margay_types::{GroupId, Index, NodeId, Rules};
@@ -171,7 +172,7 @@ fn a_node_that_is_down_gets_its_replica_if_no_other_can() {
     let mut world = formed(3, 0);
     world.crash(2);
     let created = ask(&mut world, &keyspace(1));
-    assert!(matches!(created, KeyspaceCreated::Created(_)));
+    assert_matches!(created, KeyspaceCreated::Created(_));
     world.start(2);
     demand_on(&mut world, GROUP, &[0, 1, 2]);
 }
@@ -265,7 +266,7 @@ fn a_node_that_stays_dead_loses_its_replicas_and_stays_a_member() {
     let mut world = formed(4, 1);
     count(&mut world, 1);
     let refused = set_dead_after(&mut world, Some(10));
-    assert!(matches!(refused, Err(ChangeRefusal::Invalid(_))));
+    assert_matches!(refused, Err(ChangeRefusal::Invalid(_)));
     set_dead_after(&mut world, Some(5_000)).unwrap();
     world.crash(2);
     world.steps(400);

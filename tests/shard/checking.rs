@@ -2,6 +2,7 @@
 
 use crate::client::{Client, GROUP, Told, formed, leader_of};
 use crate::world::World;
+use core::assert_matches;
 use margay_engine::codes::Code;
 use margay_engine::storage::Disk;
 use margay_engine::storage::record::{RecordKind, RecordView};
@@ -31,7 +32,7 @@ fn what_a_disk_has_lost_is_written_again_before_anybody_needs_it() {
     let session = client.open(&mut world);
     for sequence in 1..=8 {
         let request = client.count_large(&mut world, session, sequence, 200 << 10);
-        assert!(matches!(client.wait(&mut world, request), Told::Done(_)));
+        assert_matches!(client.wait(&mut world, request), Told::Done(_));
     }
     world.steps(100);
     let place = (leader + 1) % 3;
@@ -87,7 +88,7 @@ fn the_segment_that_is_written_to_is_read_again_too() {
     let session = client.open(&mut world);
     for sequence in 1..=4 {
         let request = client.count_large(&mut world, session, sequence, 1_000);
-        assert!(matches!(client.wait(&mut world, request), Told::Done(_)));
+        assert_matches!(client.wait(&mut world, request), Told::Done(_));
     }
     world.steps(300);
     world.node(place).damage_before(GROUP, 2);
@@ -111,7 +112,7 @@ fn a_damaged_checkpoint_is_written_again_however_large_it_is() {
     for hoard in hoarder.open_many(&mut world, 2) {
         for sequence in 1..=40 {
             let kept = hoarder.count(&mut world, hoard, (sequence, 1), 60_000);
-            assert!(matches!(hoarder.wait(&mut world, kept), Told::Done(_)));
+            assert_matches!(hoarder.wait(&mut world, kept), Told::Done(_));
         }
     }
     let ends = |world: &mut World| {
@@ -124,7 +125,7 @@ fn a_damaged_checkpoint_is_written_again_however_large_it_is() {
     while ends(&mut world).1 <= hoarded {
         let sequence = sequences.next().expect("a checkpoint");
         let request = client.count_large(&mut world, session, sequence, 200 << 10);
-        assert!(matches!(client.wait(&mut world, request), Told::Done(_)));
+        assert_matches!(client.wait(&mut world, request), Told::Done(_));
         world.steps(20);
     }
     world.steps(1_000);

@@ -2,6 +2,7 @@
 
 use crate::client::{Client, GROUP, Session, Told, formed, leader_of};
 use crate::world::World;
+use core::assert_matches;
 use margay_engine::storage::record::{RecordKind, RecordView};
 use margay_types::{GroupId, Index, ReplicaNumber};
 use std::ops::RangeInclusive;
@@ -12,7 +13,7 @@ fn write(world: &mut World, client: &mut Client, session: Session, sequences: Ra
     for sequence in sequences {
         let request = client.count_large(world, session, sequence, LARGE_BYTES);
         let answer = client.wait(world, request);
-        assert!(matches!(answer, Told::Done(_)), "{answer:?}");
+        assert_matches!(answer, Told::Done(_));
     }
 }
 
@@ -180,7 +181,7 @@ fn many_damaged_replicas_are_repaired_at_once() {
         client.group = group;
         let session = client.open(&mut world);
         let request = client.count_large(&mut world, session, 1, 1_000);
-        assert!(matches!(client.wait(&mut world, request), Told::Done(_)));
+        assert_matches!(client.wait(&mut world, request), Told::Done(_));
     }
     world.steps(50);
     let numbers = |world: &mut World| -> Vec<_> {
@@ -212,7 +213,7 @@ fn a_damaged_replica_is_repaired_on_a_full_disk() {
     // Outputs that stay make checkpoints too large to free anything.
     for sequence in 1..=30 {
         let request = client.count(&mut world, session, (sequence, 1), 60_000);
-        assert!(matches!(client.wait(&mut world, request), Told::Done(_)));
+        assert_matches!(client.wait(&mut world, request), Told::Done(_));
     }
     let mut other = Client::connect(&mut world, leader, 2);
     let session = other.open_many(&mut world, 1)[0];

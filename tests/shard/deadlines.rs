@@ -2,6 +2,7 @@
 
 use crate::client::{Client, GROUP, Told, formed, group, leader_of};
 use crate::world::World;
+use core::assert_matches;
 
 /// How a leader goes, and after how many ticks. A crash loses the time since the last entry, and a stop does not.
 pub(crate) const REIGNS: [(Exit, usize); 2] = [(Exit::Crash, 220), (Exit::Stop, 80)];
@@ -66,7 +67,7 @@ fn a_new_leader_expires_nobody_at_once() {
     world.steps(20);
     let mut client = Client::connect(&mut world, leader, 2);
     let request = client.send_attach(&mut world, session);
-    assert!(matches!(client.wait(&mut world, request), Told::Done(_)));
+    assert_matches!(client.wait(&mut world, request), Told::Done(_));
 }
 
 /// No leader lasts for a quarter of the timeout, after which keep-alives are usually written down.
@@ -83,6 +84,6 @@ fn a_new_leader_writes_down_at_once_whom_it_hears() {
         client = Client::connect(&mut world, leader, 10 + round);
         let request = client.send_attach(&mut world, session);
         let told = client.wait(&mut world, request);
-        assert!(matches!(told, Told::Done(_)), "round {round}: {told:?}");
+        assert_matches!(told, Told::Done(_), "round {round}: {told:?}");
     }
 }

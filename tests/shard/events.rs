@@ -4,6 +4,7 @@ use crate::client::{Client, GROUP, Session, Told, formed, leader_of};
 use crate::deadlines::{REIGNS, restart_leader};
 use crate::machine::Tell;
 use crate::world::World;
+use core::assert_matches;
 use margay_machine::{CommandHeader, Encode};
 use margay_types::{OperationId, SequenceNumber};
 use margay_wire::client::{self, Command, Listen};
@@ -85,7 +86,7 @@ impl Ear {
 
     /// Whether the answer to a command says that all have received its events; `None` while it waits.
     fn receipt(&self, world: &World, request: u64) -> Option<bool> {
-        assert!(matches!(self.client.answer(world, request)?, Told::Done(_)));
+        assert_matches!(self.client.answer(world, request)?, Told::Done(_));
         let answers = self.frames(world, FrameKind::Response);
         answers
             .iter()

@@ -1,6 +1,7 @@
 //! A command is applied only once, and its output can be requested again, whatever was refused before.
 
 use crate::client::{Client, GROUP, Told, formed, leader_of};
+use core::assert_matches;
 use margay_wire::client::QueryLevel;
 use margay_wire::refusal::Refusal;
 
@@ -27,10 +28,7 @@ fn a_command_that_was_refused_when_it_was_applied_can_be_sent_again() {
         let request = client.count(&mut world, session, (again, again), 0);
         world.steps(20);
         let answer = client.answer(&world, request);
-        assert!(
-            matches!(answer, Some(Told::Done(_))),
-            "command {again}: {answer:?}"
-        );
+        assert_matches!(answer, Some(Told::Done(_)), "command {again}: {answer:?}");
     }
 }
 
@@ -50,12 +48,9 @@ fn a_leader_that_was_succeeded_calls_no_session_unknown() {
     let mut client = Client::connect(&mut world, old, 2);
     let request = client.send_attach(&mut world, session);
     let answer = client.wait(&mut world, request);
-    assert!(
-        matches!(
-            answer,
-            Told::Refused(Refusal::NotReady { .. } | Refusal::NotLeader { .. })
-        ),
-        "{answer:?}"
+    assert_matches!(
+        answer,
+        Told::Refused(Refusal::NotReady { .. } | Refusal::NotLeader { .. })
     );
 }
 
@@ -142,10 +137,7 @@ fn a_leader_that_loses_the_others_says_so_to_those_who_wait() {
     world.steps(130);
     for request in [first, again, close] {
         let answer = client.answer(&world, request);
-        assert!(
-            matches!(answer, Some(Told::Refused(Refusal::LeadershipLost { .. }))),
-            "{answer:?}"
-        );
+        assert_matches!(answer, Some(Told::Refused(Refusal::LeadershipLost { .. })));
     }
     assert!(client.answer(&world, read).is_some());
 }

@@ -3,6 +3,7 @@
 use crate::client::{Client, GROUP, Session, Told, formed, leader_of};
 use crate::machine::{RUNNING, WAIT_NS, slow_down};
 use crate::world::{Turn, World};
+use core::assert_matches;
 use margay_engine::codes::Code;
 use margay_engine::limits::{APPLY_BYTES_PER_TURN, GROUPS_AT_ONCE};
 use margay_types::GroupId;
@@ -157,7 +158,7 @@ fn a_turn_ends_in_time_however_long_commands_take() {
     let session = client.open(&mut world);
     for sequence in 1..=COMMANDS {
         let request = client.count(&mut world, session, (sequence, sequence), 0);
-        assert!(matches!(client.wait(&mut world, request), Told::Done(_)));
+        assert_matches!(client.wait(&mut world, request), Told::Done(_));
     }
     world.crash(0);
     world.start(0);
@@ -191,7 +192,7 @@ fn a_machine_that_is_slow_again_and_again_is_a_reason_in_health() {
     for sequence in 1..=3 {
         slow_down(11_000_000);
         let request = client.count(&mut world, session, (sequence, sequence), 0);
-        assert!(matches!(client.wait(&mut world, request), Told::Done(_)));
+        assert_matches!(client.wait(&mut world, request), Told::Done(_));
         slow_down(0);
         let health = operator.admin(&mut world, &asked).health;
         let codes: Vec<u16> = health.iter().map(|reason| reason.code).collect();
@@ -210,7 +211,7 @@ fn a_machine_is_not_blamed_for_a_busy_host() {
         world.steps(20);
         WAIT_NS.set(11_000_000);
         let request = client.count(&mut world, session, (sequence, sequence), 0);
-        assert!(matches!(client.wait(&mut world, request), Told::Done(_)));
+        assert_matches!(client.wait(&mut world, request), Told::Done(_));
         assert_eq!(WAIT_NS.get(), 0, "the shard has waited");
     }
     let asked = StatusRequest {
@@ -232,7 +233,7 @@ fn a_machine_is_blamed_for_running_and_sleeping_but_not_for_stolen_time() {
         slow_down(20_000_000);
         for sequence in 1..=4 {
             let request = client.count(&mut world, session, (sequence, sequence), 0);
-            assert!(matches!(client.wait(&mut world, request), Told::Done(_)));
+            assert_matches!(client.wait(&mut world, request), Told::Done(_));
         }
         slow_down(0);
         let asked = StatusRequest {
@@ -259,6 +260,6 @@ fn a_turn_ends_in_time_however_long_answers_take() {
     slow_down(0);
     assert!(turns.len() >= 50, "200 ms in {} turns", turns.len());
     for request in asked {
-        assert!(matches!(client.wait(&mut world, request), Told::Done(_)));
+        assert_matches!(client.wait(&mut world, request), Told::Done(_));
     }
 }

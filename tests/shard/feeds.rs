@@ -2,6 +2,7 @@
 
 use crate::client::{Client, GROUP, Told, formed, formed_by, group, leader_of};
 use crate::world::{World, log_options};
+use core::assert_matches;
 use margay_engine::codes::Code;
 use margay_engine::limits::{BACKGROUND_BYTES_PER_SECOND_MIN, LOADS_FOR_FOLLOWERS_MAX};
 use margay_types::{GroupId, Index, Rules};
@@ -13,7 +14,7 @@ fn write(world: &mut World, client: &mut Client, count: u64, bytes: usize) {
     for sequence in 1..=count {
         let request = client.count_large(world, session, sequence, bytes);
         let answer = client.wait(world, request);
-        assert!(matches!(answer, Told::Done(_)), "{answer:?}");
+        assert_matches!(answer, Told::Done(_));
     }
 }
 
@@ -146,7 +147,7 @@ fn a_follower_that_the_cluster_waits_for_is_sent_everything_at_once() {
     });
     assert!(taken_ns < pace_ns(700) / 3 * 2, "{taken_ns} ns");
     let answer = client.wait(&mut world, client.last());
-    assert!(matches!(answer, Told::Done(_)), "{answer:?}");
+    assert_matches!(answer, Told::Done(_));
 }
 
 /// On each leader, more groups must read from the disk for a follower than may do so at the same time.
@@ -194,7 +195,7 @@ fn a_member_that_lacks_old_entries_is_a_reason_until_it_has_them() {
     world.node(follower).holds_writes = true;
     for sequence in 1..=20 {
         let request = client.count(&mut world, session, (sequence, sequence), 0);
-        assert!(matches!(client.wait(&mut world, request), Told::Done(_)));
+        assert_matches!(client.wait(&mut world, request), Told::Done(_));
     }
     let asked = StatusRequest {
         from_group: GROUP,

@@ -3,6 +3,7 @@
 use crate::client::{Client, GROUP, Told, formed, leader_of};
 use crate::recovering::{look, recover};
 use crate::world::World;
+use core::assert_matches;
 use margay_engine::storage::Disk;
 use margay_simulation::disk::VirtualDisk;
 use margay_types::GroupId;
@@ -62,7 +63,7 @@ fn three_disks_with_one_flipped_bit_each_lose_nothing() {
     let session = client.open(&mut world);
     for sequence in 1..=COMMANDS {
         let request = client.count(&mut world, session, (sequence, 1), 0);
-        assert!(matches!(client.wait(&mut world, request), Told::Done(_)));
+        assert_matches!(client.wait(&mut world, request), Told::Done(_));
     }
     world.steps(250);
     (0..3).for_each(|place| world.crash(place));

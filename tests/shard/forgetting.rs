@@ -2,6 +2,7 @@
 
 use crate::client::{Client, GROUP, Session, Told, formed, leader_of};
 use crate::world::World;
+use core::assert_matches;
 use margay_engine::codes::Code;
 use margay_raft::Standing;
 use margay_simulation::disk_fault::{CrashLoss, CrashOutcome};
@@ -27,7 +28,7 @@ pub(crate) fn count(
 ) {
     for number in numbers {
         let request = client.count(world, session, (number, 1), 0);
-        assert!(matches!(client.wait(world, request), Told::Done(_)));
+        assert_matches!(client.wait(world, request), Told::Done(_));
     }
 }
 

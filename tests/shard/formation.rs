@@ -2,6 +2,7 @@
 
 use crate::client::{Client, Told, create, formed, leader_of};
 use crate::world::World;
+use core::assert_matches;
 use margay_engine::limits::{MAP_CONFIRMATION_MS, WAITING_BOOTSTRAPS_MAX};
 use margay_simulation::disk_fault::FaultPlan;
 use margay_types::{GroupId, Rules};
@@ -42,18 +43,12 @@ fn an_attempt_goes_on_after_a_power_cut_and_no_other_takes_its_place() {
         );
         let mut operator = Client::operate(&mut world, 0, 2);
         let answer = operator.admin(&mut world, &bootstrap(&genesis));
-        assert!(
-            matches!(
-                answer,
-                BootstrapAnswer::Formed | BootstrapAnswer::SameAttempt
-            ),
-            "{answer:?}"
+        assert_matches!(
+            answer,
+            BootstrapAnswer::Formed | BootstrapAnswer::SameAttempt
         );
         let answer = operator.admin(&mut world, &bootstrap(&other(&genesis)));
-        assert!(
-            matches!(answer, BootstrapAnswer::OtherCluster { .. }),
-            "{answer:?}"
-        );
+        assert_matches!(answer, BootstrapAnswer::OtherCluster { .. });
         world.until("it leads", |world| leader_of(world, GroupId::SYSTEM));
     }
 }
@@ -79,15 +74,13 @@ fn of_two_attempts_at_once_the_first_counts_and_the_other_is_told_so() {
             },
         )
         .collect();
-    assert!(
-        matches!(
-            answers[..],
-            [
-                BootstrapAnswer::Formed,
-                BootstrapAnswer::OtherCluster { .. },
-                BootstrapAnswer::Formed
-            ]
-        ),
+    assert_matches!(
+        answers[..],
+        [
+            BootstrapAnswer::Formed,
+            BootstrapAnswer::OtherCluster { .. },
+            BootstrapAnswer::Formed
+        ],
         "{answers:?}"
     );
 }
@@ -104,14 +97,11 @@ fn founders_who_wait_are_bounded() {
         .collect();
     let beyond = operator.send_admin(&mut world, &bootstrap(&genesis));
     let answer = operator.wait(&mut world, beyond);
-    assert!(
-        matches!(answer, Told::Refused(Refusal::Overloaded { .. })),
-        "{answer:?}"
-    );
+    assert_matches!(answer, Told::Refused(Refusal::Overloaded { .. }));
     world.node(0).holds_writes = false;
     for request in waiting {
         let answer = operator.wait(&mut world, request);
-        assert!(matches!(answer, Told::Done(_)), "{answer:?}");
+        assert_matches!(answer, Told::Done(_));
     }
 }
 

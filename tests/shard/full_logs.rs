@@ -4,6 +4,7 @@ use crate::client::{Client, GROUP, Session, Told, formed, formed_by, leader_of};
 use crate::deletions::delete;
 use crate::histories::ask;
 use crate::machine::break_at;
+use core::assert_matches;
 use margay_resources::map::Delete;
 
 use crate::world::World;
@@ -75,11 +76,9 @@ fn a_command_that_does_not_grow_the_state_passes_the_soft_mark() {
             client.swarm(&mut world, sessions[1], 0),
         ];
         let told = requests.map(|request| client.wait(&mut world, request));
-        assert!(
-            matches!(
-                told,
-                [Told::Refused(Refusal::NoSpace { .. }), Told::Done(_)]
-            ),
+        assert_matches!(
+            told,
+            [Told::Refused(Refusal::NoSpace { .. }), Told::Done(_)],
             "of {nodes} nodes: {told:?}"
         );
     }
@@ -108,7 +107,7 @@ fn a_leader_that_waits_for_a_full_follower_does_not_call_itself_overloaded() {
             break refusal;
         }
     };
-    assert!(matches!(refusal, Refusal::NoSpace { .. }), "{refusal:?}");
+    assert_matches!(refusal, Refusal::NoSpace { .. });
 }
 
 /// All disks are full. A keyspace must still be deletable, and its space must serve the next one.
@@ -222,7 +221,7 @@ fn grow(world: &mut World, leader: usize) {
     let session = client.open(world);
     for sequence in 1..=20 {
         let request = client.count_large(world, session, sequence, LARGE_BYTES);
-        assert!(matches!(client.wait(world, request), Told::Done(_)));
+        assert_matches!(client.wait(world, request), Told::Done(_));
         world.steps(130);
     }
 }

@@ -5,6 +5,7 @@ use crate::client::{Client, GROUP, formed, formed_by, group, keyspace, leader_of
 use crate::nodes::{change, demand_served, known};
 use crate::upgrades::finalize;
 use crate::world::World;
+use core::assert_matches;
 use margay_engine::shard::ShardError;
 use margay_types::{GroupId, Rules};
 use margay_wire::admin::{
@@ -43,7 +44,7 @@ fn begin_leave(world: &mut World, place: usize) {
 
 fn await_exit(world: &mut World, place: usize) {
     let ended = world.until("it ends", |world| world.node(place).ended.take());
-    assert!(matches!(ended, ShardError::Left), "{ended}");
+    assert_matches!(ended, ShardError::Left);
 }
 
 #[test]
@@ -62,7 +63,7 @@ fn the_only_founder_is_followed_by_another_node() {
     assert_eq!(leader_of(&mut world, GROUP), Some(new));
     world.start(0);
     let ended = world.until("it ends", |world| world.node(0).ended.take());
-    assert!(matches!(ended, ShardError::Gone(NodeEnd::Left)), "{ended}");
+    assert_matches!(ended, ShardError::Gone(NodeEnd::Left));
 }
 
 #[test]

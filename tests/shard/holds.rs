@@ -6,6 +6,7 @@ use crate::histories::write;
 use crate::machine::Tell;
 use crate::shelf::{LARGE_BYTES, Shelves, view};
 use crate::world::World;
+use core::assert_matches;
 use margay_engine::limits::{BACKUP_HOLD_NS, BACKUP_PIN_TIMEOUT_NS, BACKUP_QUIET_NS, TICK_NS};
 use margay_types::{GroupId, Index};
 use margay_wire::admin::backup::{
@@ -82,7 +83,7 @@ fn room(world: &mut World) -> CheckpointRoom {
 
 #[track_caller]
 fn demand_lost(stage: &HoldStage) {
-    assert!(matches!(stage, HoldStage::Lost(_)), "{stage:?}");
+    assert_matches!(stage, HoldStage::Lost(_));
 }
 
 /// Three nodes, and the place of the leader.
@@ -108,10 +109,7 @@ fn a_leader_that_holds_appends_nothing() {
         client.send_replace(&mut world),
     ] {
         let told = client.wait(&mut world, request);
-        assert!(
-            matches!(told, Told::Refused(Refusal::NotReady { .. })),
-            "{told:?}"
-        );
+        assert_matches!(told, Told::Refused(Refusal::NotReady { .. }));
     }
     assert_eq!(
         step_of(&mut world, leader, RUN + 1, HoldAction::Hold),
@@ -119,7 +117,7 @@ fn a_leader_that_holds_appends_nothing() {
     );
     assert!(back_up(&mut world, leader, (GROUP, RUN + 2), BackupAction::Pin).is_err());
     let request = client.query(&mut world, QueryLevel::Linearizable);
-    assert!(matches!(client.wait(&mut world, request), Told::Done(_)));
+    assert_matches!(client.wait(&mut world, request), Told::Done(_));
     world.steps(25);
     assert_eq!(view(&mut world, leader).replica.last_index(), index);
 
@@ -128,7 +126,7 @@ fn a_leader_that_holds_appends_nothing() {
         HoldStage::Unbroken
     );
     let request = client.count(&mut world, session, (2, 1), 0);
-    assert!(matches!(client.wait(&mut world, request), Told::Done(_)));
+    assert_matches!(client.wait(&mut world, request), Told::Done(_));
     assert!(
         view(&mut world, leader).host.tick_due().is_none(),
         "the timer has fired"

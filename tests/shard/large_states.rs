@@ -4,6 +4,7 @@ use crate::client::{Client, GROUP, Session, Told, formed};
 use crate::histories::ask;
 use crate::options::create_map;
 use crate::world::World;
+use core::assert_matches;
 use margay_engine::codes::Code;
 use margay_engine::storage::SpaceLevel;
 use margay_resources::map::{Delete, Put};
@@ -130,7 +131,7 @@ fn a_checkpoint_of_small_values_may_use_the_reserve_that_it_fits_into() {
             .unwrap();
             request = client.command(world, *session, (*last, acknowledged), (1, &payload));
         }
-        assert!(matches!(client.wait(world, request), Told::Done(_)));
+        assert_matches!(client.wait(world, request), Told::Done(_));
     }
     store.0.nodes[0].disk.set_capacity_bytes(0);
     for round in 0..30 {

@@ -4,6 +4,7 @@ use crate::changes::ask;
 use crate::client::{Client, GROUP, Told, formed, leader_of};
 use crate::timeouts::{core, set};
 use crate::world::World;
+use core::assert_matches;
 use margay_types::NodeId;
 use margay_wire::admin::{
     ClusterSetting, GroupTransfer, Intent, Leases, RecoverStep, ReplicaRecover, ReplicaRecovered,
@@ -47,7 +48,7 @@ fn count_elsewhere(world: &mut World, old: usize) {
     let mut writer = Client::connect(world, new, 2);
     let session = writer.open(world);
     let counted = writer.count(world, session, (1, 1), 0);
-    assert!(matches!(writer.wait(world, counted), Told::Done(_)));
+    assert_matches!(writer.wait(world, counted), Told::Done(_));
 }
 
 #[test]

@@ -3,6 +3,7 @@
 
 use crate::client::{Client, GROUP, Told, formed_by, leader_of};
 use crate::world::World;
+use core::assert_matches;
 use margay_engine::codes::Code;
 use margay_raft::{Replica, Standing};
 use margay_simulation::disk::VirtualDisk;
@@ -88,7 +89,7 @@ impl Scene {
         let session = *client.open_many(world, self.clients).last().unwrap();
         for sequence in 1..=count {
             let request = client.count_large(world, session, sequence, bytes);
-            assert!(matches!(client.wait(world, request), Told::Done(_)));
+            assert_matches!(client.wait(world, request), Told::Done(_));
         }
     }
 

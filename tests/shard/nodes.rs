@@ -5,6 +5,7 @@ use crate::growing::join;
 use crate::recovering::recover;
 use crate::replacing::{begin, finish, replace_node};
 use crate::world::World;
+use core::assert_matches;
 use margay_engine::shard::ShardError;
 use margay_simulation::disk_fault::{CrashLoss, FaultPlan};
 use margay_types::{GroupId, Rules};
@@ -38,7 +39,7 @@ pub(crate) fn demand_served(world: &mut World) {
     let leader = world.until("a leader", |world| leader_of(world, GROUP));
     let mut client = Client::connect(world, leader, 8_000 + world.now_ns);
     let request = client.send_open(world, 60_000);
-    assert!(matches!(client.wait(world, request), Told::Done(_)));
+    assert_matches!(client.wait(world, request), Told::Done(_));
 }
 
 fn end_of(world: &mut World, place: usize) -> NodeEnd {

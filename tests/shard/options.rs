@@ -5,6 +5,7 @@ use crate::forgetting::health;
 use crate::histories::ask;
 use crate::memory::until_equal;
 use crate::world::World;
+use core::assert_matches;
 use margay_engine::codes::Code;
 use margay_engine::limits::OPTIONS_BYTES_MAX;
 use margay_resources::map::{Full, Limits, Put, Written};
@@ -166,10 +167,10 @@ fn options_are_refused_with_a_reason() {
     );
     let mut operator = Client::operate(&mut world, 0, 9);
     let request = operator.send_admin(&mut world, &OptionsRequest::new(GROUP, Some(large)));
-    assert!(matches!(
+    assert_matches!(
         operator.wait(&mut world, request),
         Told::Refused(Refusal::BadRequest)
-    ));
+    );
 
     let mut world = formed_by(Rules::new(Rules::TRUST.number() - 1), 1, 0);
     create_map(&mut world);

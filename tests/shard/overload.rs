@@ -3,6 +3,7 @@
 
 use crate::client::{Client, GROUP, Session, Told, formed, group, leader_of};
 use crate::world::World;
+use core::assert_matches;
 use margay_engine::limits::{
     COMMAND_BYTES_MAX, OVERLOADED_RETRY_MS, OVERLOADED_RETRY_MS_MAX, PROPOSAL_AGE_MS_MAX,
     WAITERS_MAX, WAITING_READ_BYTES_MAX, WAITING_READ_MS, WAITING_READS_MAX,
@@ -63,11 +64,11 @@ fn outputs_under_way_count_against_the_cache_before_anything_is_written() {
     hold_others(&mut world, leader, false);
     for request in fitted {
         let answer = client.wait(&mut world, *request);
-        assert!(matches!(answer, Told::Done(_)), "{answer:?}");
+        assert_matches!(answer, Told::Done(_));
     }
     let request = client.count(&mut world, session, (fitting + 1, 1), 0);
     let answer = client.wait(&mut world, request);
-    assert!(matches!(answer, Told::Done(_)), "{answer:?}");
+    assert_matches!(answer, Told::Done(_));
 }
 
 /// Checks the log. It must not contain commands whose outputs would not fit into the group's cache in the worst case,
@@ -104,12 +105,12 @@ fn outputs_of_all_sessions_under_way_count_against_the_cache_of_the_group() {
     );
     hold_others(&mut world, leader, false);
     let answer = client.wait(&mut world, requests[0]);
-    assert!(matches!(answer, Told::Done(_)), "{answer:?}");
+    assert_matches!(answer, Told::Done(_));
     let last = *sessions.last().unwrap();
     let next = of_those_with_much / sessions.len() as u64 + 1;
     let request = client.count(&mut world, last, (next, 1), 0);
     let answer = client.wait(&mut world, request);
-    assert!(matches!(answer, Told::Done(_)), "{answer:?}");
+    assert_matches!(answer, Told::Done(_));
 }
 
 /// Commands of other sessions have reserved the whole cache of the group. A command that frees more than it may need
@@ -126,7 +127,7 @@ fn a_full_group_lets_in_what_makes_room() {
     for sequence in 1..of_session {
         let request = client.count(&mut world, session, (sequence, 1), answer_bytes);
         let answer = client.wait(&mut world, request);
-        assert!(matches!(answer, Told::Done(_)), "{answer:?}");
+        assert_matches!(answer, Told::Done(_));
     }
     let others = limits.group_cache_bytes_max / largest / of_session + 1;
     let others = client.open_many(&mut world, u8::try_from(others + 1).unwrap());
@@ -144,7 +145,7 @@ fn a_full_group_lets_in_what_makes_room() {
     assert_eq!(client.answer(&world, freeing), None, "it is under way");
     hold_others(&mut world, leader, false);
     let answer = client.wait(&mut world, freeing);
-    assert!(matches!(answer, Told::Done(_)), "{answer:?}");
+    assert_matches!(answer, Told::Done(_));
 }
 
 /// The next command acknowledges all earlier outputs, so there must be room at once.
@@ -166,7 +167,7 @@ fn a_command_that_lets_go_of_outputs_has_their_room() {
     assert_eq!(full, Refusal::WindowFull, "at command {sequence}");
     let request = client.count(&mut world, session, (sequence, sequence), answer_bytes);
     let answer = client.wait(&mut world, request);
-    assert!(matches!(answer, Told::Done(_)), "{answer:?}");
+    assert_matches!(answer, Told::Done(_));
 }
 
 /// The disks of a quorum hang. The leader accepts commands until the oldest one has waited too long, and then refuses
@@ -184,12 +185,12 @@ fn a_leader_that_is_behind_takes_nothing_that_would_wait_too_long() {
     assert_eq!(client.answer(&world, first), None, "it waits");
     let again = client.query(&mut world, QueryLevel::Causal);
     let read = client.wait(&mut world, again);
-    assert!(matches!(read, Told::Done(_)), "reading goes on: {read:?}");
+    assert_matches!(read, Told::Done(_), "reading goes on: {read:?}");
     hold_others(&mut world, leader, false);
     client.wait(&mut world, first);
     let second = client.count(&mut world, session, (2, 1), 0);
     let answer = client.wait(&mut world, second);
-    assert!(matches!(answer, Told::Done(_)), "{answer:?}");
+    assert_matches!(answer, Told::Done(_));
 }
 
 /// A client repeats one command without end while it is under way. Only a limited number of requests may wait for it.
@@ -207,7 +208,7 @@ fn repeating_without_end_finds_an_end() {
     assert!(is_overloaded(&answer), "{answer:?}");
     hold_others(&mut world, leader, false);
     let answer = client.wait(&mut world, first + 1);
-    assert!(matches!(answer, Told::Done(_)), "{answer:?}");
+    assert_matches!(answer, Told::Done(_));
 }
 
 /// The other nodes are paused, so no read can be confirmed. Later they continue.
@@ -226,7 +227,7 @@ fn reads_that_wait_are_bounded() {
     let others = (0..3).filter(|place| *place != leader);
     others.for_each(|place| world.node(place).is_paused = false);
     let answer = client.wait(&mut world, last - 1);
-    assert!(matches!(answer, Told::Done(_)), "{answer:?}");
+    assert_matches!(answer, Told::Done(_));
 }
 
 /// A follower forwards as many reads as its leader keeps. Then the leader itself receives one more.
@@ -265,7 +266,7 @@ fn what_waiting_reads_ask_is_bounded_in_bytes() {
     client.wait(&mut world, last - 1);
     let again = client.query(&mut world, level);
     let answer = client.wait(&mut world, again);
-    assert!(matches!(answer, Told::Done(_)), "{answer:?}");
+    assert_matches!(answer, Told::Done(_));
 }
 
 /// The client has seen a state that this node does not have and will not reach in time.
@@ -281,8 +282,8 @@ fn a_read_waits_so_long_and_no_longer() {
     world.steps(ticks - 10);
     assert_eq!(client.answer(&world, request), None, "it waits");
     world.steps(30);
-    assert!(matches!(
+    assert_matches!(
         client.answer(&world, request),
         Some(Told::Refused(Refusal::NotReady { .. }))
-    ));
+    );
 }

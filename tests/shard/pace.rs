@@ -2,6 +2,7 @@
 
 use crate::client::{Client, GROUP, Session, Told, formed, leader_of};
 use crate::world::World;
+use core::assert_matches;
 use margay_engine::limits::{BACKGROUND_BYTES_PER_SECOND_MIN, MemoryUse};
 
 const LARGE: usize = 200 << 10;
@@ -92,7 +93,7 @@ fn outrun_a_member(world: &mut World, memory: Option<MemoryUse>) -> (usize, usiz
     }
     world.node(slow).holds_writes = false;
     let told = client.wait(world, waits.unwrap());
-    assert!(matches!(told, Told::Done(_)), "{told:?}");
+    assert_matches!(told, Told::Done(_));
     (slow, segments)
 }
 

@@ -4,6 +4,7 @@ use crate::client::{Client, GROUP, Session, Told, formed, leader_of};
 use crate::machine::Toil;
 use crate::memory::until_equal;
 use crate::world::World;
+use core::assert_matches;
 use margay_engine::shard::ReplicaView;
 use margay_wire::client::QueryLevel;
 
@@ -50,7 +51,7 @@ fn a_pause_causes_no_election_takes_no_log_time_and_shows_nothing_half_done() {
     while view(&mut world, leader).host.is_paused() {
         // A query that has waited too long is refused, and asked again.
         if let Some(told) = client.answer(&world, early) {
-            assert!(matches!(told, Told::Refused(_)), "{told:?}");
+            assert_matches!(told, Told::Refused(_));
             early = client.query(&mut world, QueryLevel::Causal);
         }
         world.step();
@@ -63,7 +64,7 @@ fn a_pause_causes_no_election_takes_no_log_time_and_shows_nothing_half_done() {
     let mut passed_ms = |sequence, steps| {
         world.steps(steps);
         let next = client.count(&mut world, session, (sequence, sequence), 0);
-        assert!(matches!(client.wait(&mut world, next), Told::Done(_)));
+        assert_matches!(client.wait(&mut world, next), Told::Done(_));
         view(&mut world, leader).host.log_time().since_ns(time) / 1_000_000
     };
     assert!(passed_ms(2, 0) < 300);

@@ -4,6 +4,7 @@ use crate::client::{Client, GROUP, Told, formed, group, leader_of};
 use crate::machine::{CACHES, Count, LENGTHY, Lengthy};
 use crate::program::Program;
 use crate::world::World;
+use core::assert_matches;
 use margay_client::{Completion, Outcome, Question, SessionKey};
 use margay_types::{OperationId, SequenceNumber};
 use margay_wire::client::QueryLevel;
@@ -90,7 +91,7 @@ fn a_command_can_be_given_up_while_the_disks_are_full() {
     for sequence in 1..=100 {
         let request = filler.count_large(&mut world, filling, sequence, 200 << 10);
         if let Told::Refused(refusal) = filler.wait(&mut world, request) {
-            assert!(matches!(refusal, Refusal::NoSpace { .. }), "{refusal:?}");
+            assert_matches!(refusal, Refusal::NoSpace { .. });
             break;
         }
     }
@@ -179,7 +180,7 @@ fn what_is_kept_for_the_dead_does_not_keep_the_living_from_their_commands() {
     loop {
         program.step(&mut world);
         if let Some(Completion::Command { outcome, .. }) = program.protocol.next_completion() {
-            assert!(matches!(outcome, Outcome::Done(_)), "{outcome:?}");
+            assert_matches!(outcome, Outcome::Done(_));
             break;
         }
     }

@@ -2,6 +2,7 @@
 
 use crate::client::{Client, GROUP, Told, formed, group, leader_of};
 use crate::machine::{Counted, Lengthy};
+use core::assert_matches;
 use margay_types::OperationId;
 use margay_wire::client::{Query, QueryLevel};
 use margay_wire::refusal::Refusal;
@@ -32,7 +33,7 @@ fn a_follower_answers_once_it_has_what_the_asker_has_seen() {
     world.steps(20);
     world.isolate(away);
     let counted = writer.count(&mut world, session, (1, 1), 0);
-    assert!(matches!(writer.wait(&mut world, counted), Told::Done(_)));
+    assert_matches!(writer.wait(&mut world, counted), Told::Done(_));
     let mut reader = Client::connect(&mut world, away, 2);
     let payload = postcard::to_allocvec(&Counted).unwrap();
     let query = Query {
@@ -87,10 +88,10 @@ fn an_answer_that_no_frame_can_carry_is_refused() {
         let request = client.ask(&mut world, &query);
         client.wait(&mut world, request)
     };
-    assert!(matches!(ask(1 << 20), Told::Done(_)));
+    assert_matches!(ask(1 << 20), Told::Done(_));
     for answer_bytes in [(1 << 20) + (4 << 10), 3 << 20] {
         let told = ask(answer_bytes);
         assert_eq!(told, Told::Refused(Refusal::OutputTooLarge));
     }
-    assert!(matches!(ask(1), Told::Done(_)));
+    assert_matches!(ask(1), Told::Done(_));
 }

@@ -5,6 +5,7 @@ use crate::client::{Client, GROUP, Told, formed, leader_of};
 use crate::forgetting::{SECOND, health};
 use crate::memory::{state, until_equal};
 use crate::world::World;
+use core::assert_matches;
 use margay_engine::codes::Code;
 use margay_engine::limits::MemoryUse;
 use margay_engine::storage::payload::ChunkHeader;
@@ -152,7 +153,7 @@ fn a_checkpoint_that_takes_much_memory_slows_only_its_own_group() {
                 .count()
         })
     };
-    assert!(matches!(refusals(&mut world), [1..8, 0]));
+    assert_matches!(refusals(&mut world), [1..8, 0]);
     world.steps(SECOND);
     assert_eq!(refusals(&mut world), [0, 0]);
 }

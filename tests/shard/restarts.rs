@@ -3,6 +3,7 @@
 
 use crate::client::{Client, GROUP, Session, Told, formed, group, keyspace, leader_of};
 use crate::world::World;
+use core::assert_matches;
 use margay_engine::codes::Code;
 use margay_engine::limits::LOADS_MAX;
 use margay_simulation::disk_fault::FaultPlan;
@@ -78,7 +79,7 @@ fn groups_that_wait_to_read_what_they_must_apply_all_have_their_turn() {
         client.group = GroupId::new(number);
         let session = client.open(&mut world);
         let request = client.count(&mut world, session, (1, 1), 0);
-        assert!(matches!(client.wait(&mut world, request), Told::Done(_)));
+        assert_matches!(client.wait(&mut world, request), Told::Done(_));
     }
     world.crash(0);
     world.start(0);
@@ -101,7 +102,7 @@ fn a_replica_that_this_version_cannot_read_is_named_and_the_others_go_on() {
     let mut client = Client::connect(&mut world, 0, 1);
     let session = client.open(&mut world);
     let request = client.count(&mut world, session, (1, 1), 0);
-    assert!(matches!(client.wait(&mut world, request), Told::Done(_)));
+    assert_matches!(client.wait(&mut world, request), Told::Done(_));
     world.crash(0);
     world.node(0).write_unreadable(foreign);
     for life in 0..2 {

@@ -2,6 +2,7 @@
 
 use crate::client::{Client, GROUP, Told, formed, formed_by, group, leader_of};
 use crate::world::World;
+use core::assert_matches;
 use margay_types::{GroupId, Rules};
 use margay_wire::client::QueryLevel;
 
@@ -39,10 +40,10 @@ fn a_group_at_rest_takes_commands_and_questions_at_once() {
         world.steps(CALM);
         let before = world.now_ns;
         let request = client.query(&mut world, QueryLevel::Linearizable);
-        assert!(matches!(client.wait(&mut world, request), Told::Done(_)));
+        assert_matches!(client.wait(&mut world, request), Told::Done(_));
         world.steps(CALM);
         let request = client.count(&mut world, session, (sequence, sequence), 0);
-        assert!(matches!(client.wait(&mut world, request), Told::Done(_)));
+        assert_matches!(client.wait(&mut world, request), Told::Done(_));
         let waited_ns = world.now_ns - before - CALM as u64 * 10_000_000;
         assert!(waited_ns < 200_000_000, "{waited_ns}");
     }

@@ -8,6 +8,7 @@ use crate::machine::Tell;
 use crate::replacing;
 use crate::shelf::view;
 use crate::world::World;
+use core::assert_matches;
 use margay_engine::codes::Code;
 use margay_engine::limits::{
     MemoryUse, STATE_CONFIRMATION_TIMEOUT_NS, STREAM_NO_SPACE_TIMEOUT_NS, TICK_NS,
@@ -67,12 +68,9 @@ fn expect_closed(world: &mut World, place: usize) {
     ];
     for request in requests {
         let told = client.wait(world, request);
-        assert!(
-            matches!(
-                told,
-                Told::Refused(Refusal::NotLeader { .. } | Refusal::NotReady { .. })
-            ),
-            "{told:?}"
+        assert_matches!(
+            told,
+            Told::Refused(Refusal::NotLeader { .. } | Refusal::NotReady { .. })
         );
     }
 }
@@ -194,10 +192,7 @@ fn an_upload_is_dropped_only_if_the_shortage_lasts() {
             0,
             &RestoreStep::new(GROUP, STATE, actions[2].clone()),
         );
-        assert!(
-            matches!(refused, Some(Err(Refusal::NoSpace { .. }))),
-            "{refused:?}"
-        );
+        assert_matches!(refused, Some(Err(Refusal::NoSpace { .. })));
         use_memory(world, used_mib);
         world.steps(usize::try_from(STREAM_NO_SPACE_TIMEOUT_NS * 3 / 2 / TICK_NS).unwrap());
         assert_eq!(step(world, 0, &RestoreAction::Look), Some(stage));
@@ -301,12 +296,9 @@ fn a_group_takes_only_the_state_that_it_was_created_for() {
     let (_, saved) = saved_shelves();
     let mut world = saved.new_cluster(1);
     let again = ask(&mut world, &saved.request(STATE));
-    assert!(
-        matches!(
-            again,
-            KeyspaceRestored::Answered(KeyspaceCreated::Existed(_))
-        ),
-        "{again:?}"
+    assert_matches!(
+        again,
+        KeyspaceRestored::Answered(KeyspaceCreated::Existed(_))
     );
     let exists = KeyspaceRestored::Answered(KeyspaceCreated::Refused(KeyspaceRefusal::Exists));
     assert_eq!(ask(&mut world, &saved.request(STATE + 1)), exists);
@@ -330,7 +322,7 @@ fn a_state_that_the_machine_cannot_read_is_named() {
     saved.state.pop();
     send(&mut world, 0, &saved.actions());
     let stage = step(&mut world, 0, &RestoreAction::Look);
-    assert!(matches!(stage, Some(RestoreStage::Failed(_))), "{stage:?}");
+    assert_matches!(stage, Some(RestoreStage::Failed(_)));
     expect_closed(&mut world, 0);
 }
 

@@ -7,6 +7,7 @@ use crate::forgetting::{SECOND, count, health, standing};
 use crate::memory::{state, until_equal};
 use crate::options::{create_map, put};
 use crate::world::World;
+use core::assert_matches;
 use margay_engine::codes::Code;
 use margay_raft::Standing;
 use margay_resources::map::Put;
@@ -118,16 +119,13 @@ fn a_leader_that_goes_back_appends_and_restarts_unseen_serves_no_state_of_its_ow
 fn demand_only_the_same_command(world: &mut World, client: &mut Client, session: Session) {
     let requests = [7, 7, 8].map(|argument| client.count(world, session, (1, 1), argument));
     let told = requests.map(|it| client.wait(world, it));
-    assert!(
-        matches!(
-            told,
-            [
-                Told::Done(_),
-                Told::Done(_),
-                Told::Refused(Refusal::UnknownSession)
-            ]
-        ),
-        "{told:?}"
+    assert_matches!(
+        told,
+        [
+            Told::Done(_),
+            Told::Done(_),
+            Told::Refused(Refusal::UnknownSession)
+        ]
     );
 }
 
@@ -164,10 +162,7 @@ fn a_checkpoint_tells_a_forgotten_command_from_a_repeated_one() {
     .unwrap();
     let request = client.command(&mut world, idle, (1, 1), (1, &other));
     let told = client.wait(&mut world, request);
-    assert!(
-        matches!(told, Told::Refused(Refusal::UnknownSession)),
-        "{told:?}"
-    );
+    assert_matches!(told, Told::Refused(Refusal::UnknownSession));
 }
 
 #[test]

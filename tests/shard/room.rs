@@ -3,6 +3,7 @@
 
 use crate::client::{Client, GROUP, Session, Told, formed, formed_by, group, leader_of};
 use crate::world::World;
+use core::assert_matches;
 use margay_engine::limits::HOUSEKEEPING_TICKS;
 use margay_engine::storage::SpaceLevel;
 use margay_types::{GroupId, Index, Rules};
@@ -19,10 +20,7 @@ fn an_idle_group_does_not_hold_the_oldest_segment_for_ever() {
     for sequence in 1..=130 {
         let request = client.count_large(&mut world, session, sequence, 200 << 10);
         let answer = client.wait(&mut world, request);
-        assert!(
-            matches!(answer, Told::Done(_)),
-            "command {sequence}: {answer:?}"
-        );
+        assert_matches!(answer, Told::Done(_), "command {sequence}: {answer:?}");
     }
 }
 
@@ -60,13 +58,13 @@ fn a_checkpoint_for_room_waits_a_while_for_a_backlog_of_timers() {
     world.steps(50);
     let before = group(&mut world, 0, GROUP).unwrap().checkpoint;
     let request = timed.swarm(&mut world, session, 40_000);
-    assert!(matches!(timed.wait(&mut world, request), Told::Done(_)));
+    assert_matches!(timed.wait(&mut world, request), Told::Done(_));
     let mut other = Client::connect(&mut world, leaders[1], 2);
     other.group = GroupId::new(2);
     let session = other.open(&mut world);
     for sequence in 1..=30 {
         let request = other.count_large(&mut world, session, sequence, 200 << 10);
-        assert!(matches!(other.wait(&mut world, request), Told::Done(_)));
+        assert_matches!(other.wait(&mut world, request), Told::Done(_));
     }
     world.steps(300);
     assert_eq!(group(&mut world, 0, GROUP).unwrap().checkpoint, before);
@@ -103,10 +101,7 @@ fn a_follower_without_memory_refuses_entries_and_goes_on() {
         for sequence in 1..=5 {
             let request = client.count_large(&mut world, session, sequence, 200 << 10);
             let answer = client.wait(&mut world, request);
-            assert!(
-                matches!(answer, Told::Done(_)),
-                "command {sequence}: {answer:?}"
-            );
+            assert_matches!(answer, Told::Done(_), "command {sequence}: {answer:?}");
         }
     }
     world.node(slow).holds_writes = false;
@@ -150,7 +145,7 @@ fn a_word_about_room_that_was_lost_is_said_again() {
         sequence += 1;
         let request = client.count_large(&mut world, session, sequence, 200 << 10);
         if let Told::Refused(refusal) = client.wait(&mut world, request) {
-            assert!(matches!(refusal, Refusal::NoSpace { .. }), "{refusal:?}");
+            assert_matches!(refusal, Refusal::NoSpace { .. });
             break;
         }
     }
@@ -241,7 +236,7 @@ impl Stuck {
         for sequence in 1..=23 {
             let request = client.count_large(&mut world, session, sequence, 200 << 10);
             let answer = client.wait(&mut world, request);
-            assert!(matches!(answer, Told::Done(_)), "{answer:?}");
+            assert_matches!(answer, Told::Done(_));
         }
         world.until("room", |world| {
             let mut fulls = fulls.clone();
@@ -282,7 +277,7 @@ impl Stuck {
     fn demand_room(mut self) {
         self.world.cuts.clear();
         let answer = self.client.wait(&mut self.world, self.request);
-        assert!(matches!(answer, Told::Done(_)), "{answer:?}");
+        assert_matches!(answer, Told::Done(_));
         let caught_up = self.demand_progress();
         assert!(caught_up > self.held, "{caught_up} after {}", self.held);
     }
@@ -294,7 +289,7 @@ impl Stuck {
             let world = &mut self.world;
             let request = (self.client).count_large(world, self.session, self.sequence, 200 << 10);
             let answer = self.client.wait(world, request);
-            assert!(matches!(answer, Told::Done(_)), "{answer:?}");
+            assert_matches!(answer, Told::Done(_));
         }
         let (leader, full) = (self.client.place, self.full);
         self.world.until("the full node goes on", |world| {
@@ -406,7 +401,7 @@ fn a_stopped_machine_keeps_no_other_group_from_making_room() {
     let session = client.open(&mut world);
     for sequence in 1..=7 {
         let request = client.count_large(&mut world, session, sequence, 200 << 10);
-        assert!(matches!(client.wait(&mut world, request), Told::Done(_)));
+        assert_matches!(client.wait(&mut world, request), Told::Done(_));
     }
     client.panic(&mut world, session, 8);
     world.steps(50);
@@ -416,9 +411,6 @@ fn a_stopped_machine_keeps_no_other_group_from_making_room() {
     for sequence in 1..=130 {
         let request = client.count_large(&mut world, session, sequence, 200 << 10);
         let answer = client.wait(&mut world, request);
-        assert!(
-            matches!(answer, Told::Done(_)),
-            "command {sequence}: {answer:?}"
-        );
+        assert_matches!(answer, Told::Done(_), "command {sequence}: {answer:?}");
     }
 }

@@ -3,6 +3,7 @@
 
 use crate::client::{Client, GROUP, Told, formed, formed_by, group, leader_of};
 use crate::machine::SESSIONS_MAX;
+use core::assert_matches;
 use margay_types::{GroupId, Rules};
 use margay_wire::client::QueryLevel;
 use margay_wire::refusal::Refusal;
@@ -108,10 +109,7 @@ fn a_client_gets_nothing_in_the_clusters_own_group() {
     ];
     for request in asked {
         let told = client.wait(&mut world, request);
-        assert!(
-            matches!(told, Told::Refused(Refusal::BadRequest)),
-            "{told:?}"
-        );
+        assert_matches!(told, Told::Refused(Refusal::BadRequest));
     }
     world.steps(20);
     assert_eq!(group(&mut world, 0, GroupId::SYSTEM).unwrap().sessions, 0);
@@ -152,7 +150,7 @@ fn a_session_lives_as_long_as_its_client_says_anything() {
                 RepeatsCommand => client.count(&mut world, session, (1, 1), 0),
             };
             let told = client.wait(&mut world, request);
-            assert!(matches!(told, Told::Done(_)), "{word:?}: {told:?}");
+            assert_matches!(told, Told::Done(_), "{word:?}: {told:?}");
         }
         // The last sign of life is written to the log a quarter of the timeout later.
         world.steps(300);
@@ -193,7 +191,7 @@ fn a_session_outlives_a_long_replay_of_its_leader() {
     for first in (1..600).step_by(30) {
         let sent = (first..first + 30).map(|it| client.count(&mut world, session, (it, first), 0));
         let last = sent.max().unwrap();
-        assert!(matches!(client.wait(&mut world, last), Told::Done(_)));
+        assert_matches!(client.wait(&mut world, last), Told::Done(_));
     }
     (0..3).for_each(|place| world.crash(place));
     crate::machine::slow_down(10_000_000);

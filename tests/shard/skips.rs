@@ -3,6 +3,7 @@
 use crate::client::{Client, GROUP, Told, formed, leader_of};
 use crate::machine::break_at;
 use crate::world::World;
+use core::assert_matches;
 use margay_types::Index;
 use margay_wire::Refusal;
 use margay_wire::admin::{GroupSkip, Intent, SkipState};
@@ -84,10 +85,10 @@ fn a_group_goes_on_behind_skipped_commands_and_so_does_their_session() {
             let request = client.send_attach(&mut world, session.attached.session);
             let session = client.bound(&mut world, request);
             let request = client.panic(&mut world, session, written + 1);
-            assert!(matches!(
+            assert_matches!(
                 client.wait(&mut world, request),
                 Told::Refused(Refusal::Skipped)
-            ));
+            );
             let request = client.count(&mut world, session, (written + 2 + number, 1), 0);
             let Told::Done(output) = client.wait(&mut world, request) else {
                 panic!("it is refused")

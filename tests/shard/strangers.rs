@@ -3,6 +3,7 @@
 use crate::client::{Client, GROUP, Session, Told, formed, group, keyspace, leader_of};
 use crate::stranger::{Mended, Mistake, mend};
 use crate::world::World;
+use core::assert_matches;
 use margay_types::GroupId;
 use margay_wire::admin::KeyspaceCreate;
 
@@ -114,7 +115,7 @@ fn a_group_that_cannot_begin_on_a_node_holds_up_no_birth_behind_it() {
     let mut client = Client::connect(&mut world, leader, 2);
     let session = client.open(&mut world);
     let request = client.count(&mut world, session, (1, 1), 0);
-    assert!(matches!(client.wait(&mut world, request), Told::Done(_)));
+    assert_matches!(client.wait(&mut world, request), Told::Done(_));
     mend(Mended::Nowhere);
 }
 

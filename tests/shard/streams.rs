@@ -7,6 +7,7 @@ use crate::reasons::found;
 use crate::replacing::{begin, finish};
 use crate::stranger::{Mended, Mistake, mend};
 use crate::world::{Node, World};
+use core::assert_matches;
 use margay_engine::codes::Code;
 use margay_engine::limits::{LAG_SEGMENTS_MIN, STREAM_TIMEOUT_NS, TICK_NS};
 use margay_engine::storage::SpaceLevel;
@@ -92,7 +93,7 @@ impl Stage {
             let (world, client) = (&mut self.world, &mut self.client);
             let request = client.count_large(world, self.session, self.sequence, LARGE_BYTES);
             let answer = client.wait(world, request);
-            assert!(matches!(answer, Told::Done(_)), "{answer:?}");
+            assert_matches!(answer, Told::Done(_));
         }
     }
 

@@ -4,6 +4,7 @@ use crate::client::{Client, GROUP, Told, formed, group, leader_of};
 use crate::forgetting::health;
 use crate::memory::until_equal;
 use crate::world::{World, log_options};
+use core::assert_matches;
 use margay_engine::codes::Code;
 use margay_engine::shard::RewriteStatus;
 
@@ -33,7 +34,7 @@ fn a_follower_catches_up_although_its_leader_cannot_read_what_it_needs() {
     for sequence in 1..=10 {
         let request = client.count_large(&mut world, session, sequence, 200 << 10);
         let answer = client.wait(&mut world, request);
-        assert!(matches!(answer, Told::Done(_)), "{answer:?}");
+        assert_matches!(answer, Told::Done(_));
     }
     let last = group(&mut world, leader, GROUP).unwrap().last;
     fail_reads(&mut world, leader);
@@ -53,7 +54,7 @@ fn a_replica_that_cannot_read_what_it_must_apply_stops_and_says_why() {
     for sequence in 1..=10 {
         let request = client.count_large(&mut world, session, sequence, 200 << 10);
         let answer = client.wait(&mut world, request);
-        assert!(matches!(answer, Told::Done(_)), "{answer:?}");
+        assert_matches!(answer, Told::Done(_));
     }
     let follower = (leader + 1) % 3;
     world.isolate(follower);
@@ -66,7 +67,7 @@ fn a_replica_that_cannot_read_what_it_must_apply_stops_and_says_why() {
     assert!(stopped.starts_with("Unreadable at index "), "{stopped}");
     assert!(stopped.contains("unreadable sector"), "{stopped}");
     let request = client.count(&mut world, session, (11, 1), 0);
-    assert!(matches!(client.wait(&mut world, request), Told::Done(_)));
+    assert_matches!(client.wait(&mut world, request), Told::Done(_));
 }
 
 /// The node goes on with its open file, and would miss the segment only at its next start.
@@ -81,7 +82,7 @@ fn a_deleted_segment_is_written_again_from_memory() {
         let session = client.open(&mut world);
         for sequence in 1..=10 {
             let request = client.count_large(&mut world, session, sequence, 200 << 10);
-            assert!(matches!(client.wait(&mut world, request), Told::Done(_)));
+            assert_matches!(client.wait(&mut world, request), Told::Done(_));
         }
         world.steps(later);
         let disk = &world.nodes[leader].disk;
@@ -118,7 +119,7 @@ fn with_deleted_segments() -> World {
     let session = client.open(&mut world);
     for sequence in 1..=10 {
         let request = client.count_large(&mut world, session, sequence, 200 << 10);
-        assert!(matches!(client.wait(&mut world, request), Told::Done(_)));
+        assert_matches!(client.wait(&mut world, request), Told::Done(_));
     }
     for node in &world.nodes {
         let paths = (0..30).map(|number| segment_path(Path::new("data/log-0"), number));

@@ -3,6 +3,7 @@
 use crate::client::{Client, GROUP, Session, Told, formed, formed_by, group, keyspace, leader_of};
 use crate::stranger::{Mended, Mistake, mend};
 use crate::world::World;
+use core::assert_matches;
 use margay_engine::storage::manifest::{ManifestCopy, ManifestError, ManifestKind};
 use margay_engine::storage::segment::{log_directory, segment_path};
 use margay_machine::Host;
@@ -273,17 +274,14 @@ fn a_keyspace_waits_for_the_newest_version_of_its_machine() {
         };
         operator(world).admin(world, &asked)
     };
-    assert!(matches!(raise(&mut world, 1), Told::Done(_)));
+    assert_matches!(raise(&mut world, 1), Told::Done(_));
     let refused = KeyspaceCreated::Refused(KeyspaceRefusal::UnknownMachine);
     assert_eq!(create(&mut world), refused);
     // A version that no node has must not come into force, or no keyspace could be created any more.
     let told = raise(&mut world, 99);
-    assert!(
-        matches!(told, Told::Refused(Refusal::BadRequest)),
-        "{told:?}"
-    );
-    assert!(matches!(raise(&mut world, 2), Told::Done(_)));
-    assert!(matches!(create(&mut world), KeyspaceCreated::Created(_)));
+    assert_matches!(told, Told::Refused(Refusal::BadRequest));
+    assert_matches!(raise(&mut world, 2), Told::Done(_));
+    assert_matches!(create(&mut world), KeyspaceCreated::Created(_));
 }
 
 #[test]

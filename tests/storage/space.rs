@@ -4,6 +4,7 @@
 use crate::model::Model;
 use crate::workload::Workload;
 use crate::world::{World, created, directory, found, options, recovery_options, try_recover};
+use core::assert_matches;
 use margay_engine::storage::log_manifest::LogManifest;
 use margay_engine::storage::manifest::{ManifestCopy, ManifestKind};
 use margay_engine::storage::payload::{CheckpointPointer, ChunkHeader, TailAction};
@@ -122,10 +123,7 @@ fn a_log_without_a_spare_starts_again_when_the_disk_has_room() {
     }
     let disk = world.disk.crash(&CrashLoss::All(CrashOutcome::Kept));
     let refused = try_recover(&disk, 2).map(|recovered| recovered.report);
-    assert!(
-        matches!(refused, Err(RecoveryError::NoSpare { .. })),
-        "{refused:?}"
-    );
+    assert_matches!(refused, Err(RecoveryError::NoSpare { .. }));
     disk.set_capacity_bytes(used + 4 * options().segment_bytes);
     let disk = disk.crash(&CrashLoss::All(CrashOutcome::Kept));
     let recovered = try_recover(&disk, 3).unwrap();

@@ -73,7 +73,7 @@ pub(crate) fn execute(options: &Merge) -> Result<(), Failure> {
     print_outcome(console, &report, out.as_ref())?;
     check?;
     let invalid = Failure::new(Exit::Invalid, "the run is invalid").with("verdict", &verdict.text);
-    let validity = verdict.valid.then_some(()).ok_or(invalid);
+    let validity = verdict.valid.ok_or(invalid);
     Failure::first_of(validity, require_within_limits(&fail_if, &report))
 }
 

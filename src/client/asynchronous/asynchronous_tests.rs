@@ -7,6 +7,7 @@ use crate::fake_server::{
     frozen_server, serve_cluster, serve_with_state,
 };
 use crate::options::Options;
+use core::assert_matches;
 use margay_resources::lock::Locks;
 use margay_wire::client::QueryLevel;
 use std::sync::{Arc, Mutex};
@@ -67,7 +68,7 @@ async fn a_silent_endpoint_does_not_keep_a_client_from_connecting() {
     let addresses = format!("{},{silent}", serve_cluster("prod", 1));
     let connecting = Client::connect_with(&addresses, Options::default(), TIMEOUT * 100);
     let connected = tokio::time::timeout(TIMEOUT, connecting).await;
-    assert!(matches!(connected, Ok(Ok(_))), "{connected:?}");
+    assert_matches!(connected, Ok(Ok(_)));
 }
 
 #[tokio::test]
@@ -86,7 +87,7 @@ async fn a_slow_opening_of_the_session_counts_against_the_first_call() -> Result
     is_stalled.recv().expect("no panic");
     let call = session.call(&Add { by: 1 });
     let ended = tokio::time::timeout(timeout + opening / 2, call).await;
-    assert!(matches!(ended, Ok(Err(_))), "{ended:?}");
+    assert_matches!(ended, Ok(Err(_)));
     Ok(())
 }
 
@@ -161,10 +162,7 @@ async fn each_call_has_the_deadline_of_its_handle() -> Result<(), ClientError> {
     memory.lock().expect("no panic").behavior = Behavior::IgnoresCalls;
     let short = Duration::from_secs(1);
     let late = hits.within(short).of("a").call(&Add { by: 1 }).await;
-    assert!(
-        matches!(late, Err(ClientError::OutcomeUnknown(_))),
-        "{late:?}"
-    );
+    assert_matches!(late, Err(ClientError::OutcomeUnknown(_)));
     let late = hits
         .of("a")
         .within(short)
@@ -185,12 +183,9 @@ async fn a_command_that_is_too_large_is_refused_here() -> Result<(), ClientError
     let hits = client.keyspace::<Counter>("hits").await?;
     let large = hits.of("a").call(&Add { by: i64::MAX }).await;
     let large = large.expect_err("it has more bytes");
-    assert!(
-        matches!(
-            large,
-            ClientError::Submit(SubmitError::TooLarge { bytes_max: 1, .. })
-        ),
-        "{large:?}"
+    assert_matches!(
+        large,
+        ClientError::Submit(SubmitError::TooLarge { bytes_max: 1, .. })
     );
     Ok(())
 }

@@ -184,6 +184,7 @@ pub(crate) fn sessionless_output<O: DecodeOwned>(fate: Fate) -> Result<O, Client
 #[cfg(test)]
 mod tests {
     use super::*;
+    use core::assert_matches;
     use margay_machine::Encode;
 
     #[test]
@@ -205,9 +206,6 @@ mod tests {
         7_i64.encode(&mut output);
         assert_eq!(fate(&output), Fate::Done(7));
         let undecodable = fate(&[]);
-        assert!(
-            matches!(undecodable, Fate::OutputGone(ClientError::BadAnswer(_))),
-            "{undecodable:?}"
-        );
+        assert_matches!(undecodable, Fate::OutputGone(ClientError::BadAnswer(_)));
     }
 }

@@ -228,6 +228,7 @@ impl EventReader {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use core::assert_matches;
     use margay_machine::Encode;
 
     #[test]
@@ -244,7 +245,7 @@ mod tests {
             Poll::Ready(Some(Err(EventsLost { from: 11, to: 14 }.into())))
         );
         for _ in 15..=30 {
-            assert!(matches!(next(), Poll::Ready(Some(Ok(_)))));
+            assert_matches!(next(), Poll::Ready(Some(Ok(_))));
         }
         assert_eq!(
             next(),

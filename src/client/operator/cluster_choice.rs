@@ -195,13 +195,14 @@ impl Sighting {
 mod tests {
     use super::*;
     use crate::fake_server::{TIMEOUT, dead_address, serve, serve_cluster};
+    use core::assert_matches;
 
     #[test]
     fn endpoints_of_two_clusters_are_refused_in_any_order() {
         let (prod, staging) = (serve_cluster("prod", 1), serve_cluster("staging", 2));
         for endpoints in [[prod.clone(), staging.clone()], [staging, prod]] {
             let refused = choose_cluster(&endpoints, None, TIMEOUT);
-            assert!(matches!(refused, Err(ChoiceError::Several(answers)) if answers.len() == 2));
+            assert_matches!(refused, Err(ChoiceError::Several(answers)) if answers.len() == 2);
         }
     }
 
@@ -214,10 +215,10 @@ mod tests {
         assert_eq!(chosen.unknown, endpoints[1..3]);
         assert_eq!(chosen.strangers[0].address, staging);
         let refused = choose_cluster(&[staging], Some("prod"), TIMEOUT);
-        assert!(matches!(refused, Err(ChoiceError::Others(_))));
+        assert_matches!(refused, Err(ChoiceError::Others(_)));
         let twins = [prod, serve_cluster("prod", 3)];
         let refused = choose_cluster(&twins, Some("prod"), TIMEOUT);
-        assert!(matches!(refused, Err(ChoiceError::Several(_))));
+        assert_matches!(refused, Err(ChoiceError::Several(_)));
     }
 
     #[test]
@@ -226,6 +227,6 @@ mod tests {
         let chosen = choose_cluster(&endpoints, None, short).expect("nothing speaks against it");
         assert_eq!(chosen.unknown, endpoints);
         let refused = choose_cluster(&endpoints, Some("prod"), short);
-        assert!(matches!(refused, Err(ChoiceError::Unanswered(_))));
+        assert_matches!(refused, Err(ChoiceError::Unanswered(_)));
     }
 }

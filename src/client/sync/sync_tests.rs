@@ -9,6 +9,7 @@ use crate::fake_server::{
     serve_with_state,
 };
 use crate::options::Options;
+use core::assert_matches;
 use margay_types::GroupId;
 use margay_wire::client::QueryLevel;
 use std::sync::{Arc, Mutex};
@@ -111,10 +112,7 @@ fn each_call_has_the_deadline_of_its_handle() -> Result<(), ClientError> {
     memory.lock().expect("no panic").behavior = Behavior::IgnoresCalls;
     let short = Duration::from_secs(1);
     let late = hits.within(short).of("a").call(&Add { by: 1 });
-    assert!(
-        matches!(late, Err(ClientError::OutcomeUnknown(_))),
-        "{late:?}"
-    );
+    assert_matches!(late, Err(ClientError::OutcomeUnknown(_)));
     let late = hits.of("a").within(short).ask(&Get, QueryLevel::Causal);
     assert_eq!(late.err(), Some(ClientError::TimedOut));
     memory.lock().expect("no panic").behavior = Behavior::Normal;
@@ -144,12 +142,9 @@ fn a_command_that_is_too_large_is_refused_here() -> Result<(), ClientError> {
     let hits = client.keyspace::<Counter>("hits")?;
     let large = hits.of("a").call(&Add { by: i64::MAX });
     let large = large.expect_err("it has more bytes");
-    assert!(
-        matches!(
-            large,
-            ClientError::Submit(SubmitError::TooLarge { bytes_max: 1, .. })
-        ),
-        "{large:?}"
+    assert_matches!(
+        large,
+        ClientError::Submit(SubmitError::TooLarge { bytes_max: 1, .. })
     );
     Ok(())
 }

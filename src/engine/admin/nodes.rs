@@ -129,7 +129,7 @@ impl Table {
             NodeChange::Leave(node) => {
                 self.transition(node, &[Joining, Active, Draining], Leaving)?;
                 let any_node_stays = self.live_rows().any(|row| row.state != Leaving);
-                any_node_stays.then_some(()).ok_or(NodeRefusal::LastNode)
+                any_node_stays.ok_or(NodeRefusal::LastNode)
             }
             NodeChange::Release(node) => {
                 self.transition(node, &[], Leaving)?;

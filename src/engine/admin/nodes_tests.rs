@@ -1,5 +1,6 @@
 use super::*;
 use crate::admin::system::Founding;
+use core::assert_matches;
 use margay_machine::{Decode, Machine, Residual};
 use margay_wire::genesis::{Genesis, GenesisNode};
 
@@ -48,7 +49,7 @@ fn a_number_is_never_used_again_and_a_gone_node_never_returns() {
     assert_eq!(numbers(&system), [1, 2, 4]);
     for step in [join(3), NodeChange::Undrain(id(3))] {
         let refused = change(&mut system, step);
-        assert!(matches!(refused, Err(NodeRefusal::State(_))), "{refused:?}");
+        assert_matches!(refused, Err(NodeRefusal::State(_)));
     }
 }
 
@@ -93,7 +94,7 @@ fn nodes_can_swap_addresses_but_not_share_one() {
     let swap = NodeChange::Move(vec![to(0, "host2:1"), to(1, "host1:1")]);
     change(&mut system, swap).unwrap();
     let late = change(&mut system, NodeChange::Move(vec![to(0, "host9:1")]));
-    assert!(matches!(late, Err(NodeRefusal::MovedMeanwhile(_))));
+    assert_matches!(late, Err(NodeRefusal::MovedMeanwhile(_)));
     assert_eq!(system.nodes[0].address, "host2:1");
 }
 

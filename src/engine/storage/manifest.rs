@@ -528,6 +528,7 @@ pub(super) async fn write_file<D: Disk>(disk: &D, path: &Path, bytes: &[u8]) -> 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use core::assert_matches;
 
     fn copy(counter: u64) -> ManifestCopy {
         ManifestCopy {
@@ -554,10 +555,10 @@ mod tests {
         let raised = copy(5).encode_as(kind, kind.format());
         assert_eq!(ManifestCopy::parse(kind, &raised), Ok(copy(5)));
         let newer = copy(5).encode_as(kind, kind.format() + 1);
-        assert!(matches!(
+        assert_matches!(
             ManifestCopy::parse(kind, &newer),
             Err(ManifestError::Newer { .. })
-        ));
+        );
     }
 
     #[test]
@@ -595,10 +596,10 @@ mod tests {
             Err(ManifestError::InvalidBody)
         );
         bytes[33] ^= 1;
-        assert!(matches!(
+        assert_matches!(
             ManifestCopy::parse(ManifestKind::Log, &bytes),
             Err(ManifestError::Checksum { .. })
-        ));
+        );
         assert_eq!(
             ManifestCopy::parse(ManifestKind::Log, &[0; 4096]),
             Err(ManifestError::NotAManifest)

@@ -151,6 +151,7 @@ where
 #[cfg(test)]
 mod tests {
     use super::*;
+    use core::assert_matches;
     use proptest::prelude::*;
 
     proptest! {
@@ -166,10 +167,7 @@ mod tests {
     #[test]
     fn a_list_longer_than_its_limit_is_refused() {
         let payload = [0; 8 * (EXPIRIES_PER_ENTRY_MAX + 1)];
-        assert!(matches!(
-            Input::decode(7, &payload),
-            Err(InputError::Payload)
-        ));
+        assert_matches!(Input::decode(7, &payload), Err(InputError::Payload));
         assert!(Input::decode(7, &payload[8..]).is_ok());
     }
 }

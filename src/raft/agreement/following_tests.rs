@@ -3,6 +3,7 @@ use crate::interface::effects::WriteId;
 use crate::interface::message::PreVote;
 use crate::state::held_messages::{HELD_MESSAGES_MAX, HeldMessage};
 use crate::tests::stage::*;
+use core::assert_matches;
 use margay_types::Term;
 
 fn accepted(term: u32, proven: u64) -> (u16, Message) {
@@ -70,7 +71,7 @@ fn the_term_is_written_before_entries_of_that_term() {
         .into_iter()
         .filter(|it| matches!(it, Effect::SaveHardState { .. } | Effect::Store { .. }))
         .collect();
-    assert!(matches!(
+    assert_matches!(
         writes.as_slice(),
         [
             Effect::SaveHardState {
@@ -82,7 +83,7 @@ fn the_term_is_written_before_entries_of_that_term() {
                 ..
             }
         ]
-    ));
+    );
 }
 
 #[test]
@@ -178,9 +179,7 @@ fn a_leader_of_the_past_is_told_the_term() {
     assert_eq!(stage.take_sent(), [told]);
     stage.step(2, heartbeat(3, 9));
     let sent = stage.take_sent();
-    assert!(
-        matches!(sent.as_slice(), [(2, Message::HeartbeatResponse(it))] if it.term == Term::new(4))
-    );
+    assert_matches!(sent.as_slice(), [(2, Message::HeartbeatResponse(it))] if it.term == Term::new(4));
 }
 
 #[test]

@@ -1,6 +1,7 @@
 use super::*;
 use crate::interface::effects::Role;
 use crate::tests::stage::*;
+use core::assert_matches;
 
 fn target(voters: &[u16], learners: &[u16]) -> TargetMembers {
     TargetMembers {
@@ -138,8 +139,9 @@ fn a_leader_outside_steps_down_only_when_that_is_committed() {
     stage.prove(3, 4);
     assert_eq!(stage.replica.role(), Role::Follower);
     let sent = stage.take_sent();
-    assert!(
-        matches!(sent.as_slice(), [(2, crate::Message::TimeoutNow(_))]),
+    assert_matches!(
+        sent.as_slice(),
+        [(2, crate::Message::TimeoutNow(_))],
         "{sent:?}"
     );
     stage.tick(10 * ELECTION_TICKS);

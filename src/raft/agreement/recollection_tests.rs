@@ -3,6 +3,7 @@ use crate::interface::effects::Role;
 use crate::interface::recollection::Memory;
 use crate::tests::stage::*;
 use alloc::vec;
+use core::assert_matches;
 use margay_types::Term;
 
 /// Replica 1 has entries of these terms, started just now, and asks the others.
@@ -81,10 +82,7 @@ fn nothing_is_promised_before_all_others_have_answered() {
     stage.step(3, recollection(1, MemberPromises::default()));
     stage.step(2, heartbeat(1, 1));
     let sent = stage.take_sent();
-    assert!(matches!(
-        sent.as_slice(),
-        [(2, Message::HeartbeatResponse(_))]
-    ));
+    assert_matches!(sent.as_slice(), [(2, Message::HeartbeatResponse(_))]);
 }
 
 #[test]

@@ -6,6 +6,7 @@ use crate::tests::stage::{
 };
 use alloc::format;
 use alloc::vec;
+use core::assert_matches;
 use margay_types::Random;
 
 /// Replicas in every role, with everything under way that counts ticks.
@@ -107,10 +108,10 @@ fn an_early_heartbeat_takes_the_place_of_the_next() {
     stage.tick(1);
     stage.replica.heartbeat_early(&mut stage.effects);
     let sent = stage.take_sent();
-    assert!(matches!(
+    assert_matches!(
         sent[..],
         [(2, Message::Heartbeat(_)), (3, Message::Heartbeat(_))]
-    ));
+    );
     assert_eq!(stage.replica.ticks_until_due(), HEARTBEAT_TICKS);
 }
 

@@ -4,6 +4,7 @@ use crate::interface::effects::Role;
 use crate::interface::entry::EntryKind;
 use crate::replica::ProposeError;
 use crate::tests::stage::*;
+use core::assert_matches;
 use margay_types::{Index, Term};
 
 fn timeout_now(term: u32) -> Message {
@@ -85,10 +86,8 @@ fn who_is_asked_by_its_leader_campaigns_at_once_and_says_so() {
     stage.take();
     stage.write_all();
     let sent = stage.take_sent();
-    assert!(
-        matches!(sent.as_slice(), [(2, Message::RequestVote(it)), (3, _)] if it.transfer),
-        "{sent:?}"
-    );
+    assert_matches!(sent.as_slice(), [(2, Message::RequestVote(it)), (3, _)] if it.transfer,
+        "{sent:?}");
 }
 
 #[test]

@@ -648,7 +648,7 @@ fn a_group_whose_preferred_member_is_dead_elects_another() {
             group.tick_all();
         }
         let leader = group.leader().map(|at| at as u16 + 1);
-        assert!(matches!(leader, Some(1 | 2)), "seed {seed}: {leader:?}");
+        core::assert_matches!(leader, Some(1 | 2), "seed {seed}: {leader:?}");
     }
 }
 

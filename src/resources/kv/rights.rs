@@ -151,7 +151,7 @@ impl<'a> AllowedKeys<'a> {
         let span_end = self.span_end(keys.start())?;
         let covers_keys =
             span_end.is_none_or(|span_end| keys.end().is_some_and(|end| *end <= *span_end));
-        covers_keys.then_some(()).ok_or(Denial::Forbidden)
+        covers_keys.ok_or(Denial::Forbidden)
     }
 
     /// Checks that every key attached to the lease `id` is allowed. Once a key is found in a span, the lease's other

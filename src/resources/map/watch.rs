@@ -165,6 +165,7 @@ impl Answer<DeletedAfter<'_>> for Map {
 mod tests {
     use super::*;
     use crate::map::{Change, Delete, Put};
+    use core::assert_matches;
     use margay_machine::testing::Host;
 
     const ALL: Watch<'static> = Watch {
@@ -200,7 +201,7 @@ mod tests {
         assert!(host.call(one, &Unwatch(key)));
         host.call(one, &Delete { key: b"a" });
         assert_eq!(host.events(one), []);
-        assert!(matches!(host.events(many)[..], [Change::Deleted { .. }]));
+        assert_matches!(host.events(many)[..], [Change::Deleted { .. }]);
     }
 
     #[test]
@@ -210,10 +211,10 @@ mod tests {
         host.call(session, &ALL).unwrap();
         put(&mut host, session, b"a", &large);
         put(&mut host, session, &large, b"1");
-        assert!(matches!(
+        assert_matches!(
             host.events(session)[..],
             [Change::Put { value: None, .. }, Change::Untold { .. }]
-        ));
+        );
     }
 
     #[test]

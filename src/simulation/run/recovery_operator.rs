@@ -233,7 +233,7 @@ impl RecoveryOperator<'_> {
                 for _ in 0..TRIES_MAX {
                     let replicas = self.find_survivors(decisions, group, run.ballot).await?;
                     if answer != DONE || replicas.iter().any(|it| it.remains.leader.is_some()) {
-                        return (answer == DONE).then_some(()).ok_or(format!("{answer:?}"));
+                        return (answer == DONE).ok_or(format!("{answer:?}"));
                     }
                     self.terminal.pause(PAUSE_NS).await;
                     answer = self.terminal.ask(&node, &request).await?;
@@ -261,7 +261,7 @@ impl RecoveryOperator<'_> {
             self.terminal.pause(PAUSE_NS).await;
             answer = self.terminal.ask(&[node], request).await?;
         }
-        (answer == DONE).then_some(()).ok_or(format!("{answer:?}"))
+        (answer == DONE).ok_or(format!("{answer:?}"))
     }
 
     /// Brings group 0 up to date after a recovery. Marks the group ids up to `highest_group` as taken, restores missing

@@ -7,9 +7,7 @@ fn demand_closed(cluster: &Cluster) {
     eventually("its groups are left out of the sessions", || {
         let listed = cluster.operator(&["session", "list"]);
         let said = String::from_utf8_lossy(&listed.stderr).into_owned();
-        (listed.status.success() && said.contains("M185"))
-            .then_some(())
-            .ok_or(said)
+        (listed.status.success() && said.contains("M185")).ok_or(said)
     });
     let other = cluster.directory().join("other");
     let all = ["backup", "create", "--to", text(&other)];
@@ -64,7 +62,7 @@ fn an_interrupted_command_leaves_nothing_or_what_the_same_command_takes_up() {
         eventually("health says it", || {
             let health =
                 String::from_utf8_lossy(&cluster.operator(&["health"]).stdout).into_owned();
-            health.contains("M185").then_some(()).ok_or(health)
+            health.contains("M185").ok_or(health)
         });
     };
     await_reason(&cluster);
@@ -103,7 +101,7 @@ fn a_restore_whose_keyspace_was_deleted_does_not_advise_to_delete_its_namesake()
     );
     eventually("the keyspace is created", || {
         let health = String::from_utf8_lossy(&cluster.operator(&["health"]).stdout).into_owned();
-        health.contains("M185").then_some(()).ok_or(health)
+        health.contains("M185").ok_or(health)
     });
     slow.signal(Signal::STOP);
     cluster.succeeds(&delete);
@@ -256,7 +254,7 @@ fn a_node_is_replaced_beside_an_unfinished_restore_which_then_goes_on() {
     let slow = Verb::start(&cluster, &[&restore[..], &["--rate", "64KiB"]].concat());
     let is_unfinished = |cluster: &Cluster| {
         let said = String::from_utf8_lossy(&cluster.operator(&["health"]).stdout).into_owned();
-        said.contains("M185").then_some(()).ok_or(said)
+        said.contains("M185").ok_or(said)
     };
     eventually("the restore has begun", || is_unfinished(&cluster));
     slow.signal(Signal::KILL);
@@ -266,7 +264,7 @@ fn a_node_is_replaced_beside_an_unfinished_restore_which_then_goes_on() {
     cluster.nodes[2].start();
     eventually("the loss is noticed", || {
         let output = cluster.operator(&["node", "replace", "3", &cluster.nodes[2].address()]);
-        output.status.success().then_some(()).ok_or(output)
+        output.status.success().ok_or(output)
     });
     assert_eq!(is_unfinished(&cluster), Ok(()));
     cluster.succeeds(&restore);

@@ -448,7 +448,7 @@ fn another_clusters_backup_is_restored_only_above_a_number_or_after_the_hour() {
     // The command must still be waiting when it is interrupted.
     eventually("an hour that lasts", || {
         let second_of_hour = margay_tls::unix_seconds() % 3_600;
-        (second_of_hour < 3_585).then_some(()).ok_or(second_of_hour)
+        (second_of_hour < 3_585).ok_or(second_of_hour)
     });
     let mut by_clock = Verb::start(&third, &[&restore[..], &["--above", "now"]].concat());
     let offered = by_clock.says("in this hour, --above ");

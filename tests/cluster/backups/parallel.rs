@@ -87,7 +87,7 @@ fn start_blocked_backup(cluster: &Cluster, temporary: &Path) -> std::process::Ch
     let backup = backup.expect("it was built");
     eventually("several groups are staged", || {
         let count = staged_group_count(temporary);
-        (count == WORKERS).then_some(()).ok_or(count)
+        (count == WORKERS).ok_or(count)
     });
     backup
 }
@@ -149,7 +149,7 @@ fn await_concurrent_uploads(cluster: &Cluster, backup: &Path) {
     eventually("several groups are being received", || {
         let new_groups = saved_groups.iter().zip(GROUPS + 1..);
         let count = new_groups.filter(&mut is_receiving).count();
-        (count > 1).then_some(()).ok_or(count)
+        (count > 1).ok_or(count)
     });
 }
 

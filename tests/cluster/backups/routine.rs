@@ -139,10 +139,7 @@ fn a_keyspace_of_a_former_name_was_never_saved(cluster: &Cluster) {
     cluster.succeeds(&["keyspace", "create", "other", "--machine", "map"]);
     eventually("a new keyspace has no backup", || {
         let status = cluster.succeeds(&["status"]);
-        status
-            .contains("1 keyspace never saved")
-            .then_some(())
-            .ok_or(status)
+        status.contains("1 keyspace never saved").ok_or(status)
     });
 }
 

@@ -31,7 +31,7 @@ fn large_bodies_that_never_end_leave_room_for_small_ones() {
     };
     let stalled: Vec<TcpStream> = (0..20).map(|_| stall()).collect();
     eventually("the room is full", || {
-        (large().status == 429).then_some(()).ok_or("it is not")
+        (large().status == 429).ok_or("it is not")
     });
     door.put("a", "b");
     door.http.measures("margay_etcd_buffered_bytes", |it| {
@@ -114,7 +114,7 @@ fn a_write_that_was_called_failed_does_not_land_later() {
     assert_ne!(put("failed"), 200);
     cluster.nodes[0].start();
     eventually("a later write is done", || {
-        (put("later") == 200).then_some(()).ok_or("not yet")
+        (put("later") == 200).ok_or("not yet")
     });
     assert!(door.get("failed")["kvs"].is_null());
 }
@@ -150,9 +150,6 @@ fn writes_go_on_when_what_filled_the_memory_is_deleted() {
         &json!({"key": base64([0]), "range_end": base64([0])}),
     );
     eventually("there is room", || {
-        (0..20)
-            .all(|key| put(key).status == 200)
-            .then_some(())
-            .ok_or("not yet")
+        (0..20).all(|key| put(key).status == 200).ok_or("not yet")
     });
 }

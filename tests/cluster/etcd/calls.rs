@@ -120,7 +120,7 @@ fn a_lease_that_is_kept_alive_outlives_a_younger_one_that_is_not() {
     eventually("the end of a lease", || {
         assert_eq!(renew(&kept), "5");
         let found = door.get("lapsing");
-        found["kvs"].is_null().then_some(()).ok_or(found)
+        found["kvs"].is_null().ok_or(found)
     });
     assert_eq!(renew(&lapsing), Value::Null);
     assert_eq!(door.call("lease/timetolive", &lapsing)["TTL"], "-1");

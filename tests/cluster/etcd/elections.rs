@@ -16,9 +16,7 @@ fn grant(door: &Door, ids: std::ops::RangeInclusive<u64>) {
 fn await_key(door: &Door, key: &str, is_there: bool) {
     eventually(key, || {
         let found = door.get(key);
-        (found["kvs"].is_array() == is_there)
-            .then_some(())
-            .ok_or(found)
+        (found["kvs"].is_array() == is_there).ok_or(found)
     });
 }
 

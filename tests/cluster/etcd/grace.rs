@@ -17,9 +17,7 @@ fn outlast_leases(cluster: &Cluster) {
 fn demand_end(cluster: &Cluster, key: &str) {
     eventually("the lease ends", || {
         let output = cluster.operator(&["kv", "get", "etcd", key]);
-        (output.status.code() == Some(10))
-            .then_some(())
-            .ok_or(output)
+        (output.status.code() == Some(10)).ok_or(output)
     });
 }
 
@@ -43,7 +41,7 @@ fn a_lease_of_two_seconds_outlasts_a_killed_and_a_paused_door_once_for_each_rene
     eventually("the grace of the dead holder runs", || {
         assert_eq!(renew(&door), "2");
         let left = door.call("lease/timetolive", &json!({"ID": 2}));
-        (left["TTL"] != "2").then_some(()).ok_or(left)
+        (left["TTL"] != "2").ok_or(left)
     });
     door.process.signal(Signal::STOP);
     outlast_leases(&cluster);
@@ -110,9 +108,7 @@ fn renewals_and_releases_overtake_the_puts_and_deletions_of_an_import() {
     let put = json!({"key": base64("large"), "value": base64(vec![7; 900_000])}).to_string();
     let _import =
         bulk_deletions.map(|it| [door.send("kv/txn", "", &it), door.send("kv/put", "", &put)]);
-    eventually("the import runs", || {
-        (revision() > before + 1).then_some(()).ok_or(())
-    });
+    eventually("the import runs", || (revision() > before + 1).ok_or(()));
     let renewed = door.post("lease/keepalive", "", r#"{"ID": 1}"#).result();
     assert_eq!(renewed["TTL"], "600");
     door.call("lock/unlock", &json!({"key": lock["key"]}));

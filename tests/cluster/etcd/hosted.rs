@@ -86,7 +86,7 @@ fn await_outage(cluster: &Cluster, reason: &str) {
         let output = cluster.operator(&["health"]);
         let said = String::from_utf8_lossy(&output.stdout).into_owned();
         let is_told = output.status.code() == Some(10) && said.contains("M264");
-        (is_told && said.contains(reason)).then_some(()).ok_or(said)
+        (is_told && said.contains(reason)).ok_or(said)
     });
 }
 
@@ -247,9 +247,7 @@ fn a_port_that_was_taken_on_one_node_keeps_all_from_creating_an_empty_store() {
     eventually("two doors that wait", || {
         let report = cluster.operator(&["health", "-o", "json"]).stdout;
         let report = String::from_utf8_lossy(&report).into_owned();
-        (report.matches("port of its door taken").count() == 2)
-            .then_some(())
-            .ok_or(report)
+        (report.matches("port of its door taken").count() == 2).ok_or(report)
     });
     assert!(!cluster.succeeds(&["keyspace", "list"]).contains(" kv "));
     cluster.succeeds(&["keyspace", "create", "etcd", "--machine", "kv"]);

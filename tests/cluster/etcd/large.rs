@@ -155,9 +155,7 @@ fn a_lease_that_has_filled_the_memory_can_expire() {
     let all = json!({"key": base64([0]), "range_end": base64([0]), "count_only": true}).to_string();
     crate::harness::eventually("the lease has expired", || {
         let answer = door.post("kv/range", "", &all).message();
-        (answer["header"].is_object() && answer["count"].is_null())
-            .then_some(())
-            .ok_or(answer.to_string())
+        (answer["header"].is_object() && answer["count"].is_null()).ok_or(answer.to_string())
     });
     assert!(
         !cluster.nodes[0].log().contains("M256"),

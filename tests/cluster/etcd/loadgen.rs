@@ -4,6 +4,7 @@ use super::door::{Door, base64, cluster};
 use super::users::enable_users;
 use crate::harness::Verb;
 use crate::open_loop::generator;
+use core::assert_matches;
 use serde_json::{Value, json};
 use std::process::Command;
 
@@ -46,7 +47,7 @@ fn every_kind_of_load_passes_its_check_at_two_stores_in_turns() {
         );
         let output = loadgen(&door, &words).output().unwrap();
         // 11 says only that this host had no core for the generator.
-        assert!(matches!(output.status.code(), Some(0 | 11)), "{output:?}");
+        assert_matches!(output.status.code(), Some(0 | 11), "{output:?}");
         let report: Value = serde_json::from_slice(&output.stdout).unwrap();
         for (side, round) in [(0, 0), (0, 1), (1, 0), (1, 1)] {
             let round = &report["sides"][side]["rounds"][round];
@@ -123,9 +124,7 @@ fn a_lost_key_fails_the_check_and_no_store_is_filled() {
     );
     let all = json!({"key": base64("loadgen/"), "range_end": base64("loadgen0")});
     crate::harness::eventually("the keys", || {
-        (door.call("kv/range", &all)["count"] == "40")
-            .then_some(())
-            .ok_or("fewer")
+        (door.call("kv/range", &all)["count"] == "40").ok_or("fewer")
     });
     door.call("kv/deleterange", &all);
     reader.demand_exit(10);
@@ -158,9 +157,9 @@ fn a_user_logs_in_where_the_users_are_on() {
             String::from_utf8(output.stderr).unwrap(),
         )
     };
-    assert!(matches!(run("root:root"), (Some(0 | 11), _)));
+    assert_matches!(run("root:root"), (Some(0 | 11), _));
     enable_users(&door);
-    assert!(matches!(run("root"), (Some(0 | 11), _)));
+    assert_matches!(run("root"), (Some(0 | 11), _));
     let (code, told) = run("root:wrong");
     assert!(
         code == Some(4)

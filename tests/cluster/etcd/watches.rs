@@ -89,7 +89,7 @@ fn progress_reaches_the_revision_of_the_store_and_never_overtakes_an_event() {
     eventually("periodic progress", || {
         let progress = idle.result();
         assert_eq!(progress["events"], Value::Null);
-        (revision(&progress) == last).then_some(()).ok_or(progress)
+        (revision(&progress) == last).ok_or(progress)
     });
 }
 

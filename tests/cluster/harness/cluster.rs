@@ -137,7 +137,7 @@ impl Cluster {
         eventually("leases on all nodes", || {
             let status = self.succeeds(&["status"]);
             let is_on = status.lines().any(|line| line.ends_with(", leases on"));
-            is_on.then_some(()).ok_or(status)
+            is_on.ok_or(status)
         });
     }
 

@@ -55,7 +55,7 @@ pub(crate) fn wait_for_witness(node: &Node) {
         let last = batches.last().ok_or("no batch")?;
         let is_witness =
             records(last).is_empty() && last["witness"]["of_batches"].as_u64() > Some(0);
-        is_witness.then_some(()).ok_or(last.to_string())
+        is_witness.ok_or(last.to_string())
     });
 }
 
@@ -71,9 +71,7 @@ pub(crate) fn wait_for_written_commit(node: &Node, group: GroupId, index: Index)
             .rfind(|(_, it)| it["group"] == group.number() && it["kind"] == "recollections")
             .ok_or("none")?;
         let written = memory(&copy, batch, record).map(|it| it.committed.index);
-        (written >= Some(index))
-            .then_some(())
-            .ok_or(format!("{written:?} of {index} in {group}"))
+        (written >= Some(index)).ok_or(format!("{written:?} of {index} in {group}"))
     });
 }
 
@@ -113,5 +111,5 @@ fn copy(from: &Path, to: &Path) -> Result<(), String> {
     command.args(["-a", "--sparse=always"]).args([from, to]);
     let output = command.output().expect("cp is there");
     let is_copied = output.status.success();
-    is_copied.then_some(()).ok_or(format!("{output:?}"))
+    is_copied.ok_or(format!("{output:?}"))
 }

@@ -106,7 +106,7 @@ impl Load {
         super::waiting::eventually("answers to commands", || {
             assert!(!self.thread.is_finished(), "the load gave up, see above");
             let answered = self.answered();
-            (answered >= wanted).then_some(()).ok_or(answered)
+            (answered >= wanted).ok_or(answered)
         });
     }
 
@@ -115,7 +115,7 @@ impl Load {
         self.shared.is_held.store(true, Ordering::Relaxed);
         super::waiting::eventually("the last answers", || {
             let is_drained = self.shared.is_drained.load(Ordering::Relaxed);
-            is_drained.then_some(()).ok_or("commands are under way")
+            is_drained.ok_or("commands are under way")
         });
         meanwhile();
         self.shared.is_held.store(false, Ordering::Relaxed);

@@ -39,7 +39,7 @@ pub(crate) fn found_until(time: &str) -> String {
 pub(crate) fn demand_logged(node: &Node, words: &str) {
     super::eventually(words, || {
         let log = node.log();
-        log.contains(words).then_some(()).ok_or(log)
+        log.contains(words).ok_or(log)
     });
 }
 

@@ -27,6 +27,6 @@ pub(crate) fn demand_printed(node: &Node, words: &[&str]) {
         let found = printed
             .lines()
             .any(|line| words.iter().all(|word| line.contains(word)));
-        found.then_some(()).ok_or(printed)
+        found.ok_or(printed)
     });
 }

@@ -81,7 +81,7 @@ fn cause(cluster: &Cluster, fault: &Fault, is_there: impl Fn() -> bool) {
     let session = orders.within(Duration::from_secs(1)).of("first");
     eventually("the fault", || {
         let answer = session.call(fault).map(drop);
-        is_there().then_some(()).ok_or(answer)
+        is_there().ok_or(answer)
     });
 }
 
@@ -185,9 +185,7 @@ fn a_new_client_of_another_shard_works_with_tls_while_the_first_hangs() {
         );
         let put = run(&["kv", "put", "kv", "key", "value"]);
         let is_warned = String::from_utf8_lossy(&put.stderr).contains("group 0 has no quorum");
-        (put.status.success() && is_warned && hangs())
-            .then_some(())
-            .ok_or(put)
+        (put.status.success() && is_warned && hangs()).ok_or(put)
     });
     cluster.wait_until_healthy();
     assert_eq!(cluster.margay(&["kv", "get", "kv", "key"]).trim(), "value");
@@ -233,7 +231,7 @@ fn the_page_shows_a_cluster_without_a_quorum_and_keeps_hostile_words_as_text() {
     eventually("no leader", || {
         let (_, state) = http.get("/page/cluster.json")?;
         let is_lost = state.matches("\"no-quorum\"").count() == 31;
-        is_lost.then_some(()).ok_or(state)
+        is_lost.ok_or(state)
     });
     let page = rendered(&http);
     let remedy = margay::codes::Code::NoQuorum.explanation().remedy;

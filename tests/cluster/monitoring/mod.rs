@@ -106,7 +106,7 @@ fn series_follow_keyspaces_and_not_groups() {
     );
     eventually("no shard names a deleted group", || {
         let (_, metrics) = http.get("/metrics")?;
-        (!metrics.contains("orders")).then_some(()).ok_or(metrics)
+        (!metrics.contains("orders")).ok_or(metrics)
     });
 }
 

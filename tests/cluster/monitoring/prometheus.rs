@@ -66,7 +66,7 @@ fn demand_data(prometheus: &Http, query: &str) {
         let data = ask(prometheus, &format!("query?query={encoded}"))?;
         let mut results = data["result"].as_array().into_iter().flatten();
         let has_number = results.any(|it| it["value"][1] != "NaN");
-        has_number.then_some(()).ok_or(data.to_string())
+        has_number.ok_or(data.to_string())
     });
 }
 

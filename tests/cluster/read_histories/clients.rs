@@ -60,7 +60,7 @@ impl History {
             let operations = self.operations();
             let new = operations.iter().rev().take_while(|it| it.end > since_ns);
             let done = new.filter(|it| it.kind == "write" && it.call > since_ns);
-            (done.count() >= count).then_some(()).ok_or("too few")
+            (done.count() >= count).ok_or("too few")
         });
     }
 }

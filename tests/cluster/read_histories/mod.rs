@@ -68,7 +68,7 @@ impl<'a> Run<'a> {
             let output = self
                 .cluster
                 .operator(&["group", "transfer", "2", "--to", &to]);
-            output.status.success().then_some(()).ok_or(output)
+            output.status.success().ok_or(output)
         });
         self.history.advance(WRITES);
     }
@@ -146,7 +146,7 @@ impl<'a> Run<'a> {
             let [asked, done, meant] = [0, 1, 2].map(|at| after[at] - before[at]);
             let is_spared = meant >= 50 && done.saturating_sub(asked) >= meant * 3 / 4;
             let is_shown = is_spared && replica(leader, GROUP)?.term == term;
-            is_shown.then_some(()).ok_or(format!(
+            is_shown.ok_or(format!(
                 "the leader was asked {asked} of {done}, and {meant} were for followers"
             ))
         });

@@ -3,6 +3,7 @@
 use super::{ADMIN, Certs, printed, secured};
 use crate::harness::{Cluster, PATIENCE, Verb, demand_printed, eventually, margay, text};
 use crate::open_loop::generator;
+use core::assert_matches;
 use margay_client::resources::map::{Map, Put};
 use margay_client::{Options, sync::Client};
 use margay_tls::issue::Authority;
@@ -15,9 +16,7 @@ fn demand_reloads(cluster: &Cluster, count: usize) {
     for node in &cluster.nodes {
         eventually("certificates are read again", || {
             let log = node.log();
-            (log.matches("M274").count() >= count)
-                .then_some(())
-                .ok_or(log)
+            (log.matches("M274").count() >= count).ok_or(log)
         });
     }
 }
@@ -76,9 +75,7 @@ fn replace_authority(cluster: &Cluster, certs: &Certs) {
     demand_reloads(cluster, 3);
     eventually("its connection is closed, and it comes again", || {
         let logs: String = cluster.nodes.iter().map(|it| it.log()).collect();
-        logs.contains("not signed by an authority")
-            .then_some(())
-            .ok_or(logs)
+        logs.contains("not signed by an authority").ok_or(logs)
     });
 }
 
@@ -118,7 +115,7 @@ fn a_cluster_under_load_goes_from_off_to_required_and_to_another_authority() {
         list["sessions"].as_array().map_or(0, Vec::len)
     };
     eventually("the sessions of the load", || {
-        (sessions() >= 8).then_some(()).ok_or(load.printed())
+        (sessions() >= 8).ok_or(load.printed())
     });
 
     // The load may end early on a slow host. This session is there to the end.
@@ -140,11 +137,7 @@ fn a_cluster_under_load_goes_from_off_to_required_and_to_another_authority() {
     replace_authority(&cluster, &certs);
     certs.demand_said(&cluster, "health", "HEALTHY");
     put();
-    assert!(
-        matches!(load.wait().code(), Some(0 | 11)),
-        "{}",
-        load.printed()
-    );
+    assert_matches!(load.wait().code(), Some(0 | 11), "{}", load.printed());
     let report: Value =
         serde_json::from_slice(&std::fs::read(out.join("run.json")).unwrap()).unwrap();
     assert_eq!(report["check"]["applied_exactly_once"], true, "{report}");

@@ -2,6 +2,7 @@
 
 use super::{ADMIN, Certs, secured};
 use crate::harness::{Cluster, Http, PATIENCE, Verb, eventually, margay, text};
+use core::assert_matches;
 use margay_tls::issue::Authority;
 use margay_tls::{Credentials, Files, ReloadResult, Store, Stream, Usage, unix_seconds};
 use std::io::{Read, Write};
@@ -98,7 +99,6 @@ impl Edge {
             let answer = self.ask(certs, name, &format!("POST {path}"), body);
             answer
                 .starts_with(&format!("HTTP/1.0 {status}"))
-                .then_some(())
                 .ok_or(answer)
         });
     }
@@ -469,9 +469,7 @@ fn a_node_and_its_proxies_take_no_certificates_of_another_cluster() {
     ] {
         certs.write(own, &staging.read(other));
     }
-    assert!(
-        matches!(of_proxy.reload(), ReloadResult::Refused(it) if it.reason.contains("staging"))
-    );
+    assert_matches!(of_proxy.reload(), ReloadResult::Refused(it) if it.reason.contains("staging"));
 }
 
 #[test]

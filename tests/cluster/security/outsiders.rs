@@ -141,7 +141,7 @@ fn the_http_port_follows_the_mode_unless_it_is_told_otherwise() {
     ] {
         eventually(words, || {
             let said = curl(&certs, Some("app"), &[&tls.replace("livez", path)]);
-            said.contains(words).then_some(()).ok_or(said)
+            said.contains(words).ok_or(said)
         });
     }
 }

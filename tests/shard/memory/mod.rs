@@ -9,6 +9,7 @@ use crate::deletions::delete;
 use crate::histories::ask;
 use crate::machine::CLEANS_UP_TO;
 use crate::world::World;
+use core::assert_matches;
 use margay_engine::codes::Code;
 use margay_engine::limits::MemoryUse;
 use margay_engine::limits::{
@@ -118,7 +119,7 @@ impl Stage {
     fn write(&mut self, count: usize, bytes: usize) {
         for _ in 0..count {
             let told = self.try_to_write(bytes);
-            assert!(matches!(told, Told::Done(_)), "{told:?}");
+            assert_matches!(told, Told::Done(_));
         }
     }
 
@@ -166,15 +167,15 @@ fn the_marks_warn_refuse_and_let_deletions_through() {
 
     stage.set_all(91);
     assert!(reason(&mut stage.world, leader, Code::MemoryFull).is_some());
-    assert!(matches!(
+    assert_matches!(
         stage.try_to_write(10),
         Told::Refused(Refusal::NoSpace { .. })
-    ));
+    );
     let without_growth = stage.client.swarm(&mut stage.world, other, 0);
-    assert!(matches!(
+    assert_matches!(
         stage.client.wait(&mut stage.world, without_growth),
         Told::Done(_)
-    ));
+    );
 
     stage.set_all(70);
     stage.write(1, 10);
@@ -201,10 +202,10 @@ fn a_full_leader_hands_over_and_two_full_followers_make_it_refuse() {
     stage.set_all(91);
     set_percent(&mut stage.world, leader, 50);
     stage.world.steps(10);
-    assert!(matches!(
+    assert_matches!(
         stage.try_to_write(10),
         Told::Refused(Refusal::NoSpace { .. })
-    ));
+    );
     stage.set_all(50);
     set_percent(&mut stage.world, leader, 91);
     stage.world.until("another one leads", |world| {
@@ -294,10 +295,10 @@ fn an_exhausted_node_gives_up_the_cache_of_its_log_and_does_not_grow_into_it() {
     stage.set_all(95);
     assert!(!is_cached(&mut stage));
     stage.set_all(89);
-    assert!(matches!(
+    assert_matches!(
         stage.try_to_write(10),
         Told::Refused(Refusal::NoSpace { .. })
-    ));
+    );
     stage.set_all(50);
     stage.world.steps(ticks(SHRINK_TICKS));
     stage.write(1, 200 << 10);
@@ -334,10 +335,10 @@ fn a_leader_deletes_again_below_its_own_mark() {
     assert!(stage.client.answer(&stage.world, request).is_none());
     set_percent(&mut stage.world, stage.leader, 95);
     stage.world.steps(20);
-    assert!(matches!(
+    assert_matches!(
         stage.client.answer(&stage.world, request),
         Some(Told::Done(_))
-    ));
+    );
 }
 
 /// Followers may be exhausted by a state that their leader just held. One of them must serve the deletions.
@@ -378,10 +379,10 @@ fn a_member_that_has_dropped_a_large_state_is_no_part_of_a_quorum_with_room() {
     stage.write(1, 10);
 
     set(&mut stage, other, 91);
-    assert!(matches!(
+    assert_matches!(
         stage.try_to_write(10),
         Told::Refused(Refusal::NoSpace { .. })
-    ));
+    );
     set(&mut stage, leader, 91);
     set(&mut stage, other, 50);
     stage
@@ -422,10 +423,10 @@ fn a_large_state_that_only_its_leader_holds_does_not_grow() {
         }
     };
     pass(&mut stage);
-    assert!(matches!(
+    assert_matches!(
         stage.try_to_write(10),
         Told::Refused(Refusal::NoSpace { .. })
-    ));
+    );
     set_percent(&mut stage.world, followers[0], 10);
     pass(&mut stage);
     stage.write(1, 10);
@@ -484,7 +485,7 @@ fn nodes_that_all_dropped_a_state_serve_it_again() {
     let mut client = Client::connect(&mut stage.world, leader, 2);
     let session = client.open_many(&mut stage.world, 1)[0];
     let request = client.count(&mut stage.world, session, (1, 1), 0);
-    assert!(matches!(client.wait(&mut stage.world, request), Told::Done(it) if it[0] == 43));
+    assert_matches!(client.wait(&mut stage.world, request), Told::Done(it) if it[0] == 43);
 }
 
 /// Machines finish a large deletion in timers. But timers that never end must not use up the rest of the log.
@@ -495,7 +496,7 @@ fn a_command_that_frees_room_earns_some_ticks_on_full_nodes() {
         stage.set_all(91);
         let (world, client) = (&mut stage.world, &mut stage.client);
         let request = client.swarm(world, stage.session, timers);
-        assert!(matches!(client.wait(world, request), Told::Done(_)));
+        assert_matches!(client.wait(world, request), Told::Done(_));
         world.steps(if do_all_fire { 30 } else { 600 });
         let replica = world
             .shard(stage.leader)
@@ -647,9 +648,6 @@ fn a_command_that_cannot_fit_into_memory_is_refused() {
     // It would take 12 of the node's 100 MiB.
     let request = stage.client.swarm(&mut stage.world, stage.session, 200_000);
     let told = stage.client.wait(&mut stage.world, request);
-    assert!(
-        matches!(told, Told::Refused(Refusal::NoSpace { .. })),
-        "{told:?}"
-    );
+    assert_matches!(told, Told::Refused(Refusal::NoSpace { .. }));
     stage.write(1, 100);
 }

@@ -8,6 +8,7 @@ use crate::fake_server::{
 };
 use crate::options::Options;
 use crate::typed::Session;
+use core::assert_matches;
 use margay_types::OperationId;
 use margay_wire::client::QueryLevel;
 use std::sync::Mutex;
@@ -80,10 +81,7 @@ fn the_last_handle_closes_what_is_open_and_an_end_is_waited_for() {
     let mut other = client.clone();
     assert_eq!(client.end(), Ok(()));
     assert_eq!(memory.lock().expect("no server thread panics").closed, 1);
-    assert!(matches!(
-        other.open(GROUP),
-        Err(ClientError::NotReached { .. })
-    ));
+    assert_matches!(other.open(GROUP), Err(ClientError::NotReached { .. }));
 }
 
 /// The request may still reach the queue, but the thread does not take it any more.
@@ -205,5 +203,5 @@ fn a_loose_command_has_an_unknown_outcome_when_its_client_ends() {
     let call = client.post_command(ADD, vec![2], ExtraAnswer::Nothing, loose);
     let _ = client.within(Duration::ZERO).end();
     let fate = call.expect("it is queued").wait(TIMEOUT);
-    assert!(matches!(fate, Fate::Unknown(_)), "{fate:?}");
+    assert_matches!(fate, Fate::Unknown(_));
 }

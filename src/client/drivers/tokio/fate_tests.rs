@@ -7,6 +7,7 @@ use crate::calls::fate::Fate;
 use crate::error::{ClientError, SubmitError};
 use crate::fake_server::{Behavior, GROUP, ServerState, TIMEOUT, serve_with_state};
 use crate::options::Options;
+use core::assert_matches;
 use margay_types::{GroupId, OperationId};
 use margay_wire::Refusal;
 use margay_wire::client::QueryLevel;
@@ -114,7 +115,7 @@ fn patiently<T>(attempt: impl Fn(Duration) -> T, is_hurried: impl Fn(&T) -> bool
 #[test]
 fn what_is_answered_is_done() {
     let (fate, _) = both(KIND);
-    assert!(matches!(fate, Fate::Done(_)), "{fate:?}");
+    assert_matches!(fate, Fate::Done(_));
 }
 
 #[test]
@@ -156,7 +157,7 @@ fn what_full_disks_refuse_until_its_time_is_over_is_never_applied() {
         change(&memory, Behavior::Full);
         let fate = client.within(timeout).fate(session, ADD, SMALL);
         change(&memory, Behavior::Normal);
-        assert!(matches!(client.fate(session, ADD, &[4]), Fate::Done(_)));
+        assert_matches!(client.fate(session, ADD, &[4]), Fate::Done(_));
         let added = memory
             .lock()
             .expect("no server thread panics")
@@ -205,7 +206,7 @@ fn what_was_sent_and_is_late_is_under_way() {
     };
     let [(fate, ended), by_task] = patiently(ends, is_hurried);
     assert_eq!((&fate, ended), (&by_task.0, by_task.1));
-    assert!(matches!(fate, Fate::UnderWay(_)), "{fate:?}");
+    assert_matches!(fate, Fate::UnderWay(_));
     assert_eq!(ended, None);
 }
 
@@ -219,7 +220,7 @@ fn after_all(manner: Behavior, is_given_up: bool) -> [Fate; 2] {
     change(&memory, Behavior::IgnoresCalls);
     let mut call = client.submit(session, ADD, SMALL).expect("it is taken");
     until_received(&memory);
-    assert!(matches!(call.wait(SHORT), Fate::UnderWay(_)));
+    assert_matches!(call.wait(SHORT), Fate::UnderWay(_));
     if is_given_up {
         client.give_up(session, &call).expect("the client lives");
     }
@@ -234,7 +235,7 @@ fn after_all(manner: Behavior, is_given_up: bool) -> [Fate; 2] {
         change(&memory, Behavior::IgnoresCalls);
         let mut call = session.within(SHORT * 10).submit(ADD, SMALL);
         let late = call.next_fate().await;
-        assert!(matches!(late, Fate::UnderWay(_)), "{late:?}");
+        assert_matches!(late, Fate::UnderWay(_));
         if is_given_up {
             session.give_up(&call).expect("the client lives");
         }
@@ -253,7 +254,7 @@ fn until_received(memory: &Mutex<ServerState>) {
 #[test]
 fn what_was_late_is_answered_when_it_is_awaited_on() {
     for fate in after_all(Behavior::Normal, false) {
-        assert!(matches!(fate, Fate::Done(_)), "{fate:?}");
+        assert_matches!(fate, Fate::Done(_));
     }
 }
 

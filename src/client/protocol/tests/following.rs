@@ -2,6 +2,7 @@
 
 use super::scene::{Host, Scene};
 use super::*;
+use core::assert_matches;
 use margay_wire::admin::ClusterMap;
 
 impl Scene {
@@ -333,15 +334,12 @@ fn a_frozen_leader_is_left_when_another_one_is_elected() {
         scene.move_group(&successor);
         scene.pass(150);
         let done = scene.protocol.next_completion();
-        assert!(
-            matches!(
-                done,
-                Some(Completion::Command {
-                    outcome: Outcome::Done(_),
-                    ..
-                })
-            ),
-            "{done:?}"
+        assert_matches!(
+            done,
+            Some(Completion::Command {
+                outcome: Outcome::Done(_),
+                ..
+            })
         );
     }
 }
@@ -355,15 +353,12 @@ fn a_query_without_a_session_leaves_a_frozen_leader_too() {
     scene.move_group(&[2, 1, 3]);
     scene.pass(500);
     let done = scene.protocol.next_completion();
-    assert!(
-        matches!(
-            done,
-            Some(Completion::Query {
-                outcome: Outcome::Done(_),
-                ..
-            })
-        ),
-        "{done:?}"
+    assert_matches!(
+        done,
+        Some(Completion::Query {
+            outcome: Outcome::Done(_),
+            ..
+        })
     );
 }
 

@@ -1,6 +1,7 @@
 //! Scripts about what the client knows when there is no answer, and about unusual values from the application.
 
 use super::*;
+use core::assert_matches;
 
 #[test]
 fn of_a_lost_session_only_what_was_sent_is_unknown() {
@@ -132,10 +133,7 @@ fn options_that_make_no_sense_end_no_client() {
         let submitted = world
             .protocol
             .submit(key, ADD, u64::MAX, |out| out.extend_from_slice(&huge));
-        assert!(
-            matches!(submitted, Err(SubmitError::TooLarge { .. })),
-            "{submitted:?}"
-        );
+        assert_matches!(submitted, Err(SubmitError::TooLarge { .. }));
         world
             .protocol
             .ask(QUESTION, |out| out.extend_from_slice(&huge));

@@ -3,6 +3,7 @@
 
 use super::*;
 use crate::calls::fate::Fate;
+use core::assert_matches;
 
 fn head(index: u64) -> ResponseHead {
     ResponseHead {
@@ -39,8 +40,9 @@ fn an_applied_command_whose_output_had_to_wait_is_not_safe_to_do_again() {
         panic!("the command ends first");
     };
     let fate = Fate::of(index, outcome);
-    assert!(
-        matches!(fate, Fate::Unknown(_)),
+    assert_matches!(
+        fate,
+        Fate::Unknown(_),
         "it was applied, and its program is told `{fate:?}`: safe to do again"
     );
 }

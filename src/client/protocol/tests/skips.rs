@@ -1,6 +1,7 @@
 //! Scripts about commands that no group accepts, and about their sequence numbers.
 
 use super::*;
+use core::assert_matches;
 
 /// A refusal uses up no number. So the number of a command that no group accepts is skipped, and later commands can be
 /// appended. The command still completes in its place.
@@ -158,6 +159,6 @@ fn a_command_above_the_limit_is_not_taken_and_uses_no_number() {
     let result = world
         .protocol
         .submit(key, ADD, u64::MAX, |out| out.resize(2 << 20, 0));
-    assert!(matches!(result, Err(SubmitError::TooLarge { .. })));
+    assert_matches!(result, Err(SubmitError::TooLarge { .. }));
     assert_eq!(world.submit(key, b"a"), 1);
 }

@@ -170,6 +170,7 @@ fn with_number_remedies(failure: Failure) -> Failure {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use core::assert_matches;
 
     fn era_at(hour: u32, saved_era: u32) -> Result<(u32, u32), Failure> {
         era_and_minimum(Some(EraFloor::Now(Hour(hour))), saved_era)
@@ -205,7 +206,7 @@ mod tests {
 
     #[test]
     fn above_accepts_now_or_a_number_up_to_the_limit() {
-        assert!(matches!(EraFloor::parse("now"), Ok(EraFloor::Now(_))));
+        assert_matches!(EraFloor::parse("now"), Ok(EraFloor::Now(_)));
         assert_eq!(EraFloor::parse("7"), Ok(EraFloor::Number(7)));
         assert!(
             EraFloor::parse("then").is_err() && EraFloor::parse(&u64::MAX.to_string()).is_err()

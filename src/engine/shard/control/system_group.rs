@@ -106,6 +106,6 @@ impl<'a, S: Environment> SystemGroup<'a, S> {
     pub(crate) fn require_rules(&mut self, needed: Rules) -> Result<(), Refusal> {
         self.require_leader()?;
         let rules = self.advance_and_get()?.0.machine.host.rules();
-        (rules >= needed).then_some(()).ok_or(Refusal::BadRequest)
+        (rules >= needed).ok_or(Refusal::BadRequest)
     }
 }

@@ -444,6 +444,7 @@ impl<'a> Iterator for Records<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use core::assert_matches;
     use std::collections::BTreeSet;
 
     fn fields(kind: RecordKind) -> RecordFields {
@@ -505,8 +506,9 @@ mod tests {
         let bytes = encode(&fields(RecordKind::Entry(EntryKind::Tick)), b"margay");
         for length in 0..bytes.len() {
             let too_short = RecordView::parse(&bytes[..length]);
-            assert!(
-                matches!(too_short, Err(RecordError::Short { .. })),
+            assert_matches!(
+                too_short,
+                Err(RecordError::Short { .. }),
                 "{length}: {too_short:?}"
             );
         }

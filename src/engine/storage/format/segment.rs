@@ -196,6 +196,7 @@ pub fn log_directory(data_directory: &Path, log_id: u32) -> PathBuf {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use core::assert_matches;
 
     fn header() -> SegmentHeader {
         SegmentHeader {
@@ -234,10 +235,10 @@ mod tests {
     fn damaged_blank_and_newer_headers_give_different_errors() {
         let mut bytes = header().encode();
         bytes[4000] = 1;
-        assert!(matches!(
+        assert_matches!(
             SegmentHeader::parse(&bytes),
             Err(SegmentError::Checksum { .. })
-        ));
+        );
         assert_eq!(SegmentHeader::parse(&[0; 4096]), Err(SegmentError::Blank));
         let mut newer = header().encode();
         newer[12] = 2;

@@ -1,5 +1,6 @@
 //! The host with kept entries: what keeps nothing, raised versions, binaries that cannot rebuild, and tearing down.
 
+use core::assert_matches;
 use margay_machine::testing;
 use margay_machine::{
     Answers, Apply, ApplyKept, ClientId, Code, CommandHeader, Commit, Context, Encode, Host,
@@ -268,7 +269,7 @@ fn a_binary_that_does_not_keep_the_operation_refuses_its_checkpoint_and_its_entr
     let mut group = Group::new::<First>();
     group.put(1, 5);
     let refusal = group.restore::<Plain>().err();
-    assert!(matches!(refusal, Some(HostError::Version { .. })));
+    assert_matches!(refusal, Some(HostError::Version { .. }));
     assert!(refusal.unwrap().to_string().contains("does not keep"));
     let stopped = Group::new::<Plain>().try_put(1, 5).unwrap_err();
     assert_eq!(stopped.reason, StopReason::Unfit);

@@ -321,6 +321,7 @@ mod tests {
     use super::*;
     use crate::runtime::mailbox::Mailbox;
     use crate::runtime::slots::Slots;
+    use core::assert_matches;
 
     #[test]
     fn a_listing_is_sorted_and_omits_dot_entries() {
@@ -350,7 +351,7 @@ mod tests {
                 None => std::thread::yield_now(),
             }
         };
-        assert!(matches!(answer, JobAnswer::Listed(Ok(_))), "{answer:?}");
+        assert_matches!(answer, JobAnswer::Listed(Ok(_)));
         drop(helper);
         thread.join().unwrap();
     }

@@ -160,6 +160,7 @@ fn new_socket(address: SocketAddr) -> io::Result<OwnedFd> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use core::assert_matches;
 
     fn any_port(ip: [u8; 4]) -> SocketAddr {
         SocketAddr::from((ip, 0))
@@ -176,7 +177,7 @@ mod tests {
             let held = bind(any_port(first)).unwrap();
             let port = local_address(&held).unwrap().port();
             let error = bind(SocketAddr::from((second, port))).unwrap_err();
-            assert!(matches!(error, RuntimeError::PortInUse { .. }), "{error}");
+            assert_matches!(error, RuntimeError::PortInUse { .. });
             assert!(error.to_string().contains(&port.to_string()));
         }
     }
@@ -193,6 +194,6 @@ mod tests {
     #[test]
     fn a_non_local_address_cannot_be_bound() {
         let error = bind(SocketAddr::from(([192, 0, 2, 1], 0))).unwrap_err();
-        assert!(matches!(error, RuntimeError::Listen { .. }), "{error}");
+        assert_matches!(error, RuntimeError::Listen { .. });
     }
 }

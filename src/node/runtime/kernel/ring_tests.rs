@@ -4,6 +4,7 @@ use super::*;
 use crate::runtime::clock::BootClock;
 use crate::runtime::kernel::operation::{Descriptor, SendPart};
 use crate::runtime::limits::COLD_FILE_THREADS;
+use core::assert_matches;
 use margay_engine::shard::Clock;
 use margay_engine::storage::Block;
 use rustix::event::{EventfdFlags, eventfd};
@@ -239,10 +240,7 @@ fn one_connection_ends_one_of_many_accepts(kind: Kind) {
     for left in [2, 1, 0] {
         run(&mut ring, pause(1));
         let _theirs = TcpStream::connect(address).unwrap();
-        assert!(matches!(
-            next(&mut ring).output,
-            OperationOutput::Descriptor(_)
-        ));
+        assert_matches!(next(&mut ring).output, OperationOutput::Descriptor(_));
         assert_eq!(ring.started_count(), left);
     }
 }

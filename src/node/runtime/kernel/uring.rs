@@ -378,6 +378,7 @@ mod tests {
     use super::super::operation::Purpose;
     use super::super::ring::tests::{SIZES, has_io_uring, null};
     use super::*;
+    use core::assert_matches;
 
     fn start(ring: &mut Uring, in_flight: &mut Slots<StartedOperation>, operation: Operation) {
         let key = in_flight.insert(StartedOperation::new(Purpose::Detached, operation));
@@ -422,7 +423,7 @@ mod tests {
         let outcome = ring
             .next_outcome(&mut in_flight)
             .expect("it was done again");
-        assert!(matches!(outcome.output, OperationOutput::SizeBytes(0)));
+        assert_matches!(outcome.output, OperationOutput::SizeBytes(0));
         assert!(outcome.is_last);
     }
 

@@ -510,6 +510,7 @@ impl Outbox for RingOutbox {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use core::assert_matches;
 
     fn next_action(outgoing: &Rc<RefCell<SendQueues>>) -> Option<QueueAction> {
         outgoing.borrow_mut().take_action().map(|(_, wish)| wish)
@@ -549,12 +550,13 @@ mod tests {
         };
         assert_eq!(parts[0].bytes(), b"one two");
         outbox.send_client(connection, b"three");
-        assert!(
-            matches!(next_action(&outgoing), Some(QueueAction::Nothing)),
+        assert_matches!(
+            next_action(&outgoing),
+            Some(QueueAction::Nothing),
             "a send is under way"
         );
         outgoing.borrow_mut().on_sent(key, parts);
-        assert!(matches!(next_action(&outgoing), Some(QueueAction::Send(_))));
+        assert_matches!(next_action(&outgoing), Some(QueueAction::Send(_)));
         assert!(next_action(&outgoing).is_none());
     }
 
@@ -652,7 +654,7 @@ mod tests {
         };
         assert_eq!(parts[0].bytes(), b"bye");
         outgoing.borrow_mut().on_sent(key, parts);
-        assert!(matches!(next_action(&outgoing), Some(QueueAction::Close)));
+        assert_matches!(next_action(&outgoing), Some(QueueAction::Close));
     }
 
     #[test]

@@ -399,5 +399,5 @@ fn require_live_quorum<S: Environment>(system: &SystemGroup<'_, S>) -> Result<()
         };
         group.replica.is_true_of_quorum(is_live)
     });
-    has_quorum.then_some(()).ok_or(NOT_READY)
+    has_quorum.ok_or(NOT_READY)
 }

@@ -2,6 +2,7 @@ use super::super::listing::changes;
 use super::super::samples::{Sample, members, nodes};
 use super::super::step_queue::{STEPS_PER_NODE_MAX, StepQueue};
 use super::*;
+use core::assert_matches;
 
 const GROUP: GroupId = GroupId::new(1);
 
@@ -103,7 +104,7 @@ fn an_alteration_that_cannot_be_is_refused() {
     assert_eq!(altered(&sample, 3, 2), Err(ChangeRefusal::NoNode(GROUP)));
     for (replicas, passive) in [(0, 0), (8, 0), (1, 8)] {
         let refused = altered(&sample, replicas, passive);
-        assert!(matches!(refused, Err(ChangeRefusal::Invalid(_))));
+        assert_matches!(refused, Err(ChangeRefusal::Invalid(_)));
     }
 }
 

@@ -249,6 +249,7 @@ impl PlacementDriver {
 mod tests {
     use super::super::samples::{Sample, members, nodes, numbered};
     use super::*;
+    use core::assert_matches;
     use margay_types::{Ballot, History, Index};
 
     fn edits(sample: &Sample, report: &Report) -> Vec<Edit> {
@@ -268,7 +269,7 @@ mod tests {
         let mut sample = Sample::new(5, 1);
         sample.add_group(&nodes(&[1, 2, 3]));
         let mut report = report(&[1, 2, 4]);
-        assert!(matches!(edits(&sample, &report)[..], [Edit::Note(_)]));
+        assert_matches!(edits(&sample, &report)[..], [Edit::Note(_)]);
         sample.history = History::FIRST.and(Ballot::new(7), Index::new(5)).unwrap();
         // The members are adopted whether or not the placement was confirmed after the recovery.
         for made_for in [Ballot::default(), Ballot::new(7)] {

@@ -266,9 +266,7 @@ impl PlacementDriver {
     ) -> Result<(), Refusal> {
         require_live_quorum(system)?;
         self.update_liveness(system.context);
-        (self.mirror.applied_index() >= self.barrier_index)
-            .then_some(())
-            .ok_or(NOT_READY)
+        (self.mirror.applied_index() >= self.barrier_index).ok_or(NOT_READY)
     }
 
     /// Records that the entry just proposed carries out an operator's request. Always returns `NOT_READY`, so that the

@@ -255,6 +255,7 @@ impl Sink for ChunkSink<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use core::assert_matches;
     use margay_machine::{
         Answers, Apply, Commit, Context, Index, Input, Limits, LogTime, Machine, Never, Residual,
         Term, operations, shared,
@@ -420,7 +421,7 @@ mod tests {
         let (inline, threaded) = (run_inline(name), run_on_thread(name));
         assert!(inline.len() > 10, "{} pieces", inline.len());
         for pieces in [&inline, &threaded] {
-            assert!(matches!(pieces.last(), Some(EncodedPiece::End(Ok(())))));
+            assert_matches!(pieces.last(), Some(EncodedPiece::End(Ok(()))));
         }
         assert!(bytes_of(&inline) == bytes_of(&threaded), "{name} differs");
     }
@@ -471,7 +472,7 @@ mod tests {
         let (sender, receiver) = EncodeJob::piece_channel();
         let job = job("good");
         let encoder = thread::spawn(move || job.run_on_thread(&sender));
-        assert!(matches!(receiver.recv(), Ok(EncodedPiece::Bytes(_))));
+        assert_matches!(receiver.recv(), Ok(EncodedPiece::Bytes(_)));
         drop(receiver);
         encoder.join().unwrap();
     }

@@ -255,9 +255,7 @@ impl Group {
         };
         let (at, number) = next_chunk_of(self).ok_or(NOT_READY)?;
         self.on_chunk(context, at, number, chunk);
-        (next_chunk_of(self) != Some((at, number)))
-            .then_some(())
-            .ok_or(NOT_READY)
+        (next_chunk_of(self) != Some((at, number))).ok_or(NOT_READY)
     }
 
     /// Writes log entries from the backup to the log. These are entries that the state refers to, but does not contain.
@@ -292,7 +290,7 @@ impl Group {
             // If the restore is abandoned, these copies become garbage. Request the cleanup that would reclaim them.
             self.request_sweep(context);
         }
-        (count == entries.len()).then_some(()).ok_or(NOT_READY)
+        (count == entries.len()).ok_or(NOT_READY)
     }
 
     /// Verifies the hash of the chunks that the operator has sent. The state is then treated like a checkpoint from a
@@ -322,7 +320,7 @@ impl Group {
             incoming.without_space_ns =
                 (!has_space).then(|| incoming.without_space_ns.unwrap_or(context.now_ns));
         }
-        has_space.then_some(()).ok_or(Refusal::NoSpace {
+        has_space.ok_or(Refusal::NoSpace {
             retry_after_ms: NO_SPACE_RETRY_MS,
         })
     }

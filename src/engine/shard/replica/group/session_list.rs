@@ -59,7 +59,6 @@ impl Leader<'_> {
     fn require_own_term_applied(&self) -> Result<(), Refusal> {
         let retry_after_ms = NOT_READY_RETRY_MS;
         self.has_applied_own_term()
-            .then_some(())
             .ok_or(Refusal::NotReady { retry_after_ms })
     }
 

@@ -292,6 +292,7 @@ mod tests {
     use super::*;
     use crate::shard::parts::links::address::ConnectionId;
     use crate::shard::parts::requests::requester::Purpose;
+    use core::assert_matches;
 
     fn gather() -> ScatterGather {
         let connection = ConnectionId {
@@ -316,7 +317,7 @@ mod tests {
         let mut gathers = ScatterGathers::default();
         assert!((0..SCATTER_GATHERS_MAX).all(|_| gathers.begin(gather()).is_ok()));
         let refused = gathers.begin(gather());
-        assert!(matches!(refused, Err(Refusal::Overloaded { .. })));
+        assert_matches!(refused, Err(Refusal::Overloaded { .. }));
         gathers.open.pop_first();
         assert!(gathers.begin(gather()).is_ok());
     }

@@ -2,6 +2,7 @@ use super::*;
 use crate::storage::format::names::SegmentName;
 use crate::storage::format::payload::ChunkHeader;
 use crate::storage::recovery::analysis::verdict::{GroupStatus, evaluate_group};
+use core::assert_matches;
 use margay_raft::EntryKind;
 use margay_types::ReplicaNumber;
 use proptest::prelude::*;
@@ -242,7 +243,7 @@ fn the_greatest_term_counts_and_in_it_a_vote_over_no_vote() {
 #[test]
 fn two_votes_in_one_term_are_never_merged_silently() {
     let merged = merge(&[hard_state(2, 3), hard_state(2, 1)]);
-    assert!(matches!(merged.losses[..], [(_, Loss::TwoVotes(term))] if term == Term::new(2)));
+    assert_matches!(merged.losses[..], [(_, Loss::TwoVotes(term))] if term == Term::new(2));
 }
 
 #[test]

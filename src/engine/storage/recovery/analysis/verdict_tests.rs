@@ -4,6 +4,7 @@ use crate::storage::format::payload::{CheckpointPointer, TailAction};
 use crate::storage::memory::index::IndexItem;
 use crate::storage::recovery::analysis::found_entries::FaultyEntry;
 use crate::storage::recovery::reading::fact::{FoundAddress, GapCondition, Origin};
+use core::assert_matches;
 use margay_types::{Incarnation, ReplicaNumber};
 
 const PLACE: FoundAddress = FoundAddress {
@@ -124,13 +125,13 @@ fn an_unnamed_loss_counts_against_all_groups_without_a_later_head() {
         evaluate_group(GroupId::new(1), merged, &[unidentified]).status
     };
     assert_eq!(status(4, 3), GroupStatus::Serves);
-    assert!(matches!(
+    assert_matches!(
         status(3, 3),
         GroupStatus::Damaged {
             reason: Damage::Unidentified,
             ..
         }
-    ));
+    );
 }
 
 #[test]

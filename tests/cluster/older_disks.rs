@@ -162,3 +162,28 @@ fn an_old_copy_of_a_sole_voter_neither_serves_old_data_nor_stops_the_others() {
     }
     cluster.succeeds(&["health", "--wait"]);
 }
+
+#[test]
+fn an_old_copy_of_one_of_two_voters_catches_up() {
+    let mut cluster = Cluster::blank_with_shards(&[2, 2]);
+    let both = cluster.endpoints().join(",");
+    cluster.succeeds(&["bootstrap", "--name", "prod", "--nodes", &both]);
+    cluster.succeeds(&["keyspace", "create", "users", "--machine", "map"]);
+    cluster.succeeds(&["kv", "put", "users", "ada", "old"]);
+    cluster.nodes[0].stop();
+    copy_data(&cluster.nodes[0]);
+    cluster.nodes[0].start();
+    cluster.succeeds(&["kv", "put", "users", "ada", "new"]);
+    cluster.succeeds(&["keyspace", "create", "later", "--machine", "map"]);
+    cluster.succeeds(&["kv", "put", "later", "bob", "paid"]);
+    cluster.nodes[0].stop();
+    put_copy_back(&cluster.nodes[0]);
+    cluster.nodes[0].start();
+    demand_logged(&cluster.nodes[0], "M204");
+    for (keyspace, key, value) in [("users", "ada", "new"), ("later", "bob", "paid")] {
+        let read = cluster.succeeds(&["kv", "get", keyspace, key]);
+        assert_eq!(read.trim(), value);
+        cluster.succeeds(&["kv", "put", keyspace, key, "again"]);
+    }
+    cluster.succeeds(&["health", "--wait"]);
+}

@@ -42,6 +42,8 @@ pub(crate) struct Ledger {
     leaders: BTreeMap<Term, (ReplicaNumber, u64)>,
     votes: BTreeMap<(Term, ReplicaNumber), ReplicaNumber>,
     transfers: BTreeSet<(Term, ReplicaNumber)>,
+    /// The terms in which a replica has stated that it is fenced.
+    abstentions: BTreeSet<(Term, ReplicaNumber)>,
     entries: BTreeMap<Position, Seen>,
     /// Each with the term in which it was committed.
     committed: Vec<(Position, Term)>,
@@ -221,6 +223,9 @@ impl Ledger {
                 );
                 self.record_vote(it.term, envelope.from, envelope.to);
             }
+            Content::Message(Message::HeartbeatResponse(it)) if it.fenced => {
+                self.abstentions.insert((it.term, envelope.from));
+            }
             Content::Message(Message::AppendResponse(it)) => {
                 if let AppendOutcome::Accepted { proven } = it.outcome {
                     check_proof(member, proven, envelope);
@@ -255,8 +260,11 @@ impl Ledger {
             self.record_vote(term, number, number);
         }
         let voted = |voter: ReplicaNumber| self.votes.get(&(term, voter)) == Some(&number);
+        // Every quorum of two voters has both, so one of them may lead without the vote of the other if that is fenced.
+        let is_pair = voters.voters.len() == 2 && !voters.is_joint() && voters.is_voter(number);
+        let has_abstained = |voter| is_pair && self.abstentions.contains(&(term, voter));
         assert!(
-            is_quorum(&voters, voted),
+            is_quorum(&voters, |voter| voted(voter) || has_abstained(voter)),
             "n{number} leads term {term} without a quorum of durable votes of {voters:?}"
         );
         // A candidate of an earlier term may win late, and commit nothing: what later terms committed is not its own.

@@ -133,19 +133,19 @@ fn a_copy_that_is_reached_while_it_listens_catches_up() {
 
 /// The other voter cannot lead without the copy, so only its pre-votes can show that the copy is old.
 #[test]
-fn a_copy_whose_group_has_two_voters_is_fenced_instead_of_leading() {
+fn a_copy_whose_group_has_two_voters_catches_up_instead_of_leading() {
     let (mut world, copy) = grown(1);
     order(&mut world, alter(2, 0)).unwrap();
     changes::finish(&mut world);
     write_at_leader(&mut world, 3);
     put_back(&mut world, &copy);
     world.cuts.clear();
-    for _ in 0..6 {
-        world.steps(SECOND);
-        assert_eq!(read(&mut world, 0, QueryLevel::Causal), None);
-        assert_eq!(leader_of(&mut world, GROUP), None);
+    for _ in 0..20 {
+        world.steps(SECOND / 4);
+        assert_matches!(read(&mut world, 0, QueryLevel::Causal), None | Some(6));
     }
-    assert_eq!(standing(&world, 0, GROUP), Some(Standing::Fenced));
+    assert_eq!(read(&mut world, 0, QueryLevel::Linearizable), Some(6));
+    assert_eq!(standing(&world, 0, GROUP), Some(Standing::Intact));
 }
 
 /// With each restart the copy leads a higher term: a lower one than the group's, the same, and a higher one. Its log is

@@ -24,7 +24,8 @@
 //!   the highest of these terms is at least the term of any forgotten vote.
 //! * It has the log on disk up to an index that the leader chooses. A quorum without fenced members must already have
 //!   the log up to that index, including an entry of the leader's term. That part of the log therefore contains every
-//!   entry that was committed with the help of a forgotten promise.
+//!   entry that was committed with the help of a forgotten promise. The module `two_voters` handles groups that have no
+//!   such quorum.
 //!
 //! The first condition prevents this case: replica R forgets that it voted for A in term 9, and follows B, the old
 //! leader of term 8. B commits an entry with R's acknowledgement. Meanwhile A leads with R's vote, and lacks that
@@ -89,11 +90,13 @@ impl Replica {
     ///
     /// Returns `false` if the replica stays intact, which happens in two cases:
     /// * `enable_rollback_checks` has not been called.
-    /// * The other voters do not form a quorum, so they could never readmit this replica.
+    /// * The other voters could never readmit this replica: they are no quorum, and it is not one of just two voters.
     pub fn on_disk_rollback(&mut self, effects: &mut Vec<Effect>) -> bool {
-        let is_other = |number: ReplicaNumber| u64::from(number != self.number);
-        let is_readmittable =
-            self.memory.detects_rollbacks && quorum::reached(self.configuration(), is_other) > 0;
+        let configuration = self.configuration();
+        let mut voters = configuration.voters.iter();
+        let is_readmittable = self.memory.detects_rollbacks
+            && (quorum::is_quorum(configuration, |number| number != self.number)
+                || voters.any(|it| self.is_only_other_voter(it.number)));
         if is_readmittable && self.standing() == Standing::Intact {
             self.lose_standing(Standing::Fenced, effects);
             self.truncate_own_entries(effects);
@@ -198,6 +201,10 @@ impl Replica {
         progress.set_fenced(fenced);
         if !fenced {
             self.forget_earlier_promises(from);
+            if self.is_only_other_voter(from) {
+                // Nothing could be committed without this member, which may have acknowledged everything already.
+                self.on_progress(effects);
+            }
         } else if voted_for_leader {
             self.campaign_again(effects);
         }
@@ -207,7 +214,7 @@ impl Replica {
     /// Sends `Readmission` to a fenced member if the member has enough of the log to count towards quorums again. The
     /// required index is chosen once, so that it does not rise as the log grows.
     pub(crate) fn offer_readmission(&mut self, to: ReplicaNumber, effects: &mut Vec<Effect>) {
-        let safe_index = self.readmission_index();
+        let safe_index = self.readmission_index(to);
         let term = self.hard_state.term;
         let RoleState::Leader(leader) = &mut self.role else {
             return;
@@ -227,12 +234,17 @@ impl Replica {
         }
     }
 
-    /// Returns the commit index, as the index that a fenced member must reach to be readmitted. Returns `None` unless
-    /// an entry of this term is committed and a quorum without fenced members has all committed entries.
-    fn readmission_index(&self) -> Option<Index> {
+    /// Returns the commit index, as the index that the fenced `member` must reach to be readmitted. Returns `None`
+    /// unless an entry of this term is committed and a quorum without fenced members has all committed entries.
+    ///
+    /// A group of two voters has no such quorum. Its leader's own log has all committed entries (see `two_voters`).
+    fn readmission_index(&self, member: ReplicaNumber) -> Option<Index> {
         let RoleState::Leader(leader) = &self.role else {
             return None;
         };
+        if self.is_only_other_voter(member) {
+            return Some(self.commit_index.max(leader.term_start));
+        }
         let own = self.durability.durable_index();
         let counted_index_of = |number: ReplicaNumber| match leader.progress(number) {
             Some(progress) => progress.counted_index().number(),

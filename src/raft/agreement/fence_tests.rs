@@ -53,6 +53,35 @@ fn the_fence_is_durable_before_anything_is_answered() {
 }
 
 #[test]
+fn it_abstains_only_for_a_candidate_with_its_committed_entries() {
+    for (last, abstains) in [(position(1, 1), false), (position(1, 2), true)] {
+        let mut stage = fenced(&[1, 1, 1], 4);
+        stage.replica.commit_index = index(2);
+        stage.step(3, request_vote(5, last));
+        stage.write_all();
+        let is_abstention = |it: &(u16, Message)| matches!(it.1, Message::HeartbeatResponse(_));
+        assert_eq!(stage.take_sent().iter().any(is_abstention), abstains);
+    }
+}
+
+#[test]
+fn an_abstention_elects_only_one_of_two_voters() {
+    for (numbers, role) in [(&[1, 2][..], Role::Leader), (&[1, 2, 3], Role::Candidate)] {
+        let mut stage = Stage::candidate(voters(numbers), &[1]);
+        stage.write_all();
+        let term = stage.replica.term();
+        stage
+            .replica
+            .on_abstention(number(2), Term::new(1), &mut stage.effects);
+        assert_eq!(stage.replica.role(), Role::Candidate, "an earlier term");
+        stage
+            .replica
+            .on_abstention(number(2), term, &mut stage.effects);
+        assert_eq!(stage.replica.role(), role);
+    }
+}
+
+#[test]
 fn a_fenced_replica_does_not_campaign() {
     let mut stage = fenced(&[1], 4);
     stage.write_all();

@@ -440,7 +440,7 @@ impl Replica {
         self.send(from, Message::AppendResponse(response), effects);
     }
 
-    fn answer_heartbeat(
+    pub(crate) fn answer_heartbeat(
         &mut self,
         from: ReplicaNumber,
         round: Round,

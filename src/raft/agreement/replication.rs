@@ -215,6 +215,9 @@ impl Replica {
             applies: is_applying,
         };
         let timeout_ticks = self.options.round_trip_ticks() * APPEND_TIMEOUT_ROUND_TRIPS;
+        if fenced {
+            self.on_abstention(from, term, effects);
+        }
         if self.responder_progress(from, term, round).is_none()
             || !self.update_member_standing(from, fenced, effects)
         {

@@ -70,7 +70,7 @@ impl Replica {
     /// Fences a sole voter that is asked for a pre-vote by a replica that it has never added.
     ///
     /// A voter first joins as a learner, and that change cannot be committed without the sole voter. So the sole voter
-    /// has forgotten entries. This proof needs no leader, which a group of two voters cannot elect without it.
+    /// has forgotten entries. This proof needs no leader, which a group of two voters cannot elect before it.
     pub(crate) fn fence_if_unknown_voter(
         &mut self,
         candidate: ReplicaNumber,

@@ -256,7 +256,8 @@ pub struct Heartbeat {
 
 /// The response to a [`Heartbeat`]. It confirms the heartbeat's round, but only for this group and this term.
 ///
-/// A follower that wants a checkpoint also sends this message when an append request starts a new round.
+/// A follower that wants a checkpoint also sends this message when an append request starts a new round. A fenced
+/// replica also sends it to a candidate, to state that it is fenced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HeartbeatResponse {
     /// The follower's term.

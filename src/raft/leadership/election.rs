@@ -74,6 +74,9 @@ impl Replica {
         effects: &mut Vec<Effect>,
     ) {
         self.fence_if_unknown_voter(from, request.term, effects);
+        if request.term > self.hard_state.term && !self.is_in_silent_start() && !self.is_sticky() {
+            self.abstain_if_fenced(from, request.last, effects);
+        }
         let granted = request.term > self.hard_state.term
             && self.is_up_to_date(request.last)
             && self.is_known_member()
@@ -133,6 +136,9 @@ impl Replica {
             request.term <= self.hard_state.term,
             "the term of {request:?} was not learnt"
         );
+        if request.term == self.hard_state.term && self.leader().is_none() {
+            self.abstain_if_fenced(from, request.last, effects);
+        }
         let is_vote_available = match self.hard_state.voted_for {
             Some(chosen) => chosen == from,
             None => self.leader().is_none(),

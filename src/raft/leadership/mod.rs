@@ -8,6 +8,7 @@
 //! * `lease` computes the leader's lease: the time until which no other replica can be elected.
 //! * `quiescence` lets an idle group stop its heartbeats.
 //! * `forced_recovery` lets an operator make a single replica the leader of a group that has lost its quorum.
+//! * `two_voters` lets the intact one of two voters lead, so that it can readmit the other after a disk rollback.
 //!
 //! Invariants:
 //! * A replica's term never decreases, and the replica votes for at most one candidate per term.
@@ -25,3 +26,4 @@ mod heartbeats;
 mod lease;
 mod quiescence;
 mod ticking;
+mod two_voters;

@@ -235,6 +235,10 @@ impl Replica {
             return earliest;
         }
         let left_ticks = |number: ReplicaNumber| match leader.progress(number) {
+            // The leader of two voters must stay until it has readmitted the other (see `two_voters`).
+            Some(member) if self.is_only_other_voter(number) => {
+                u64::from(timeout_ticks.saturating_sub(member.silent_ticks()))
+            }
             Some(member) => u64::from(member.ticks_until_timeout(timeout_ticks)),
             None => u64::from(u32::MAX),
         };

@@ -17,7 +17,7 @@ impl World {
         if self.cluster.heals
             && self.random.chance(COPIES)
             && let Some(number) = self.random.pick(&numbers)
-            && is_majority_without(number, self.cluster.members[&number].configuration())
+            && can_do_without(number, self.cluster.members[&number].configuration())
         {
             let copy = self.cluster.members[&number].copy();
             self.copies.insert(number, copy);
@@ -58,9 +58,8 @@ impl World {
     }
 
     fn does_majority_remember_without(&self, number: ReplicaNumber) -> bool {
-        self.agreed_leader().is_some_and(|leader| {
-            is_majority_without(number, self.cluster.core(leader).configuration())
-        })
+        self.agreed_leader()
+            .is_some_and(|leader| can_do_without(number, self.cluster.core(leader).configuration()))
     }
 
     /// Another time of faults, after which everything works again.
@@ -85,8 +84,10 @@ impl World {
     }
 }
 
-fn is_majority_without(number: ReplicaNumber, configuration: &Configuration) -> bool {
+/// Do the other voters have every committed entry, and can they readmit this one?
+fn can_do_without(number: ReplicaNumber, configuration: &Configuration) -> bool {
     let voters = &configuration.voters;
     let others = voters.iter().filter(|voter| voter.number != number);
-    others.count() * 2 > voters.len() && !configuration.is_joint()
+    let is_one_of_two = voters.len() == 2 && configuration.is_voter(number);
+    (is_one_of_two || others.count() * 2 > voters.len()) && !configuration.is_joint()
 }

@@ -19,8 +19,8 @@
 //! When a rollback is detected, all creations are doubted. Once the local replica of group 0 is readmitted, the doubt
 //! is limited to the entries that group 0 has at that time.
 //!
-//! **Exceptions.** A replica is not fenced if the other voters of its group are not a quorum, because they could never
-//! readmit it. Nor is it fenced before its group has enabled rollback checks. Such a replica keeps its vote, and
+//! **Exceptions.** A replica is not fenced if its group could never readmit it, as when it is the only voter.
+//! Nor is it fenced before its group has enabled rollback checks. Such a replica keeps its vote, and
 //! reports that the group may have lost entries.
 
 use crate::codes::Code;

@@ -35,6 +35,8 @@ class Api:
             *(f"{TLS_OPTIONS[name]}={file}" for name, file in store.tls_files.items()),
             "--bind-address", "127.0.0.1", "--advertise-address", "127.0.0.1",
             "--secure-port", self.address.split(":")[1], "--endpoint-reconciler-type", "none",
+            # This feature holds a lease of 15 s, which would expire while a judge has paused the server.
+            "--feature-gates", "UnknownVersionInteroperabilityProxy=false",
             "--cert-dir", store.data / "certs", "--token-auth-file", tokens, "--authorization-mode", "RBAC",
             "--service-cluster-ip-range", "127.77.0.0/24", "--service-account-issuer", f"https://{self.address}",
             "--service-account-key-file", key, "--service-account-signing-key-file", key])

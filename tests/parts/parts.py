@@ -30,6 +30,8 @@ LATENCY_NS_MAX = 3_600_000_000_000
 # Exit code 11 says only that the host was too slow for a valid measurement.
 MEASURED = (0, 11)
 CHECK_FAILED = (10,)
+# A run that the host was too slow for is invalid, and that exit code takes precedence.
+LIMIT_MISSED = (10, 11)
 
 
 def add_host(number: int) -> tuple[Process, Words]:
@@ -102,7 +104,8 @@ def prove(margay: Path, folder: Path, children: Children) -> None:
     # A limit that a part has recorded fails the merge.
     saved = (parts[0] / "run.json").read_text()
     (parts[0] / "run.json").write_text(saved.replace("done/s<1500", "done/s<2500"))
-    Process([loadgen, "merge", *parts]).answer(60).must(CHECK_FAILED)
+    missed = Process([loadgen, "merge", *parts]).answer(60)
+    demand("done/s<2500" in missed.must(LIMIT_MISSED) + missed.err, f"the limit is not named: {missed}")
     (parts[0] / "run.json").write_text(saved)
 
     # The second part has counted one more command than its group has applied.

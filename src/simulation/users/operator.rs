@@ -18,8 +18,11 @@ use std::collections::BTreeMap;
 
 /// How long the operator waits for an answer.
 const TIMEOUT_NS: u64 = 1_500_000_000;
-/// The maximum random delay that is added before a failed `Job::Move` is retried.
+/// The maximum random delay that is added before a failed job is retried.
 const JITTER_NS: u64 = 200_000_000;
+/// After this many consecutive failures, every job gets a random delay. Jobs with equal pauses would otherwise keep
+/// their order, so that each asks the same node again.
+const FAILURES_BEFORE_JITTER: usize = 100;
 /// After this many consecutive failures, the round robin skips a node. With as many jobs as nodes, each job could
 /// otherwise keep reaching the same node, which may be unable to serve it.
 const FAILURES_PER_SKIP: usize = 500;
@@ -196,7 +199,8 @@ impl Operator {
             }
             // Two `Move` jobs may give opposite orders for one keyspace. With equal pauses, each would keep undoing the
             // other's order before that order is confirmed.
-            let jitter_ns = match matches!(job, Job::Move(_)) {
+            let is_stuck = self.failures_in_a_row > FAILURES_BEFORE_JITTER;
+            let jitter_ns = match matches!(job, Job::Move(_)) || is_stuck {
                 true => Random::new(self.job_count).below(JITTER_NS),
                 false => 0,
             };

@@ -272,6 +272,33 @@ fn a_command_that_waits_says_so_every_few_seconds() {
 }
 
 #[test]
+fn a_command_that_waits_for_a_lock_or_an_item_speaks_only_in_an_outage() {
+    let cluster = Cluster::with_ready_machines();
+    cluster.succeeds(&["keyspace", "create", "queues", "--machine", "queue"]);
+    let start = |line: &str| Verb::start(&cluster, &line.split(' ').collect::<Vec<_>>());
+    let holder = cluster.directory().join("holder");
+    std::fs::write(&holder, "echo holds; exec sleep 100").unwrap();
+    let holder = start(&format!("lock x -- sh {}", holder.display()));
+    holder.says("holds");
+    let verbs = [
+        "lock x -- true",
+        "queue take q --wait 10m",
+        "queue work q -- true",
+    ]
+    .map(start);
+    verbs[0].says("waiting for the lock");
+    std::thread::sleep(std::time::Duration::from_secs(6));
+    for verb in &verbs {
+        let printed = verb.printed();
+        assert!(!printed.contains("does not answer"), "{printed}");
+    }
+    cluster.nodes.iter().for_each(Node::pause);
+    for verb in &verbs {
+        verb.says("the cluster does not answer");
+    }
+}
+
+#[test]
 fn a_survivor_may_move_to_the_address_of_a_dead_node() {
     let mut cluster = Cluster::with_groups(1);
     cluster.nodes.iter_mut().for_each(Node::kill);

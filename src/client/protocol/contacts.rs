@@ -62,7 +62,9 @@ impl Protocol {
                 unreached.insert(node, format!("{}: {reason}", link.address));
             }
         }
+        let open_until_ns = |key| self.suspension_ns(key).unwrap_or_default();
         Contact {
+            open_until_ns: self.sessions.keys().map(open_until_ns).max(),
             unreached: unreached.into_values().collect(),
             is_map_unconfirmed: self.maps.unconfirmed_since_ns.is_some(),
         }

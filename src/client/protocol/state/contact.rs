@@ -11,4 +11,7 @@ pub struct Contact {
     /// This is set if the node that sent the map had no contact with a quorum of group 0. That Raft group holds the
     /// cluster's metadata.
     pub is_map_unconfirmed: bool,
+    /// The time until which at least one session is known to be open, on the clock of [`crate::clock::now_ns`]. It is 0
+    /// if no session has been confirmed, and `None` if the client has no session.
+    pub open_until_ns: Option<u64>,
 }

@@ -151,8 +151,9 @@ impl Lock {
             client,
             signals: Signals::catch(),
         };
-        let _waits_for_holder = (!self.no_wait).then(wait_notes::suspend);
+        let waits_for_holder = wait_notes::only_in_outages(&run.client);
         let acquired = run.acquire(locks, deadline);
+        drop(waits_for_holder);
         let _waits_for_command = wait_notes::suspend();
         if !matches!(acquired, Ok(Continue(_))) {
             run.close(QUICK_CLOSE_TIMEOUT);

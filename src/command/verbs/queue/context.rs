@@ -23,7 +23,7 @@ pub(super) struct Context<'a> {
 /// A client for the keyspace. Dropping it closes its sessions.
 pub(super) struct Connection<'a> {
     context: Context<'a>,
-    client: Client,
+    pub(super) client: Client,
     pub(super) queues: Keyspace<Queues>,
 }
 

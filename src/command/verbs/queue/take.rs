@@ -76,7 +76,7 @@ struct Report<'a> {
 impl Take {
     pub(super) fn execute(&self, context: Context<'_>) -> Outcome {
         let connection = context.connect()?;
-        let _waits_for_items = self.wait.map(|_| wait_notes::suspend());
+        let _waits_for_items = wait_notes::only_in_outages(&connection.client);
         let to_failure = |error| connection.failure(error);
         let queue = connection.queues.queue(&self.queue);
         let mut taker = match self.dead {

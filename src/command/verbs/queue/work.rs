@@ -153,8 +153,8 @@ struct Worker<'a> {
 
 impl Work {
     pub(super) fn execute(&self, context: Context<'_>) -> Outcome {
-        let _waits_for_items = wait_notes::suspend();
         if self.parallel > 1 && self.share.is_none() {
+            let _waits_for_workers = wait_notes::suspend();
             std::process::exit(super::workers::run(
                 self.parallel,
                 self.count.unwrap_or(u64::MAX),
@@ -162,6 +162,7 @@ impl Work {
         }
         context.console.reserve_output();
         let connection = context.connect()?;
+        let _waits_for_items = wait_notes::only_in_outages(&connection.client);
         let mut worker = Worker {
             work: self,
             console: context.console,

@@ -368,7 +368,7 @@ codes! {
     LittleMemory = 254, Done, "memory is getting short";
     /// The memory of a node is nearly used up. A group refuses commands that grow its state unless its leader and a
     /// quorum of its members have free memory.
-    MemoryFull = 255, Done, "the memory is full";
+    MemoryFull = 255, NotReached, "the memory is full";
     /// The machine of a replica is not loaded, because the node lacks the memory for its state.
     StateDoesNotFit = 256, Done, "a state does not fit into memory";
     /// A machine uses a type that Margay's encoding cannot represent.

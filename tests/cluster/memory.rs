@@ -151,8 +151,10 @@ fn full_nodes_refuse_live_and_go_on_after_deletions() {
     let count = filler.fill(&cluster);
     let full =
         margay_client::operator::full_nodes(&cluster.endpoints(), PATIENCE).expect("they answer");
+    let refused = refusal(&cluster, &["kv", "put", "kv", "a", "b"]);
+    assert!(refused.contains("margay: M255"), "{refused}");
     for said in [
-        refusal(&cluster, &["kv", "put", "kv", "a", "b"]),
+        refused,
         put_at_gateway(&cluster, ""),
         put_at_gateway(&cluster, KEYED),
         full[0].to_string(),

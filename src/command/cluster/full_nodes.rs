@@ -9,7 +9,8 @@ use std::time::Duration;
 const DIAGNOSIS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// If `failure` has the code `LittleSpace`, asks the nodes which of them are full, and adds these nodes and the
-/// resource that they lack to the failure. Returns any other failure unchanged.
+/// resource that they lack to the failure. They replace the node that has refused, which may itself have room. The code
+/// becomes `MemoryFull` if no disk is full. Returns any other failure unchanged.
 pub(crate) fn with_full_nodes(failure: Failure, globals: &Globals) -> Failure {
     if failure.code() != Code::LittleSpace {
         return failure;
@@ -17,6 +18,14 @@ pub(crate) fn with_full_nodes(failure: Failure, globals: &Globals) -> Failure {
     let nodes = full_nodes(&globals.addresses(), DIAGNOSIS_TIMEOUT).unwrap_or_default();
     let failure =
         failure.remedy("a `kv` of version 1 holds deleted keys until: margay kv compact KEYSPACE");
+    if nodes.is_empty() {
+        return failure;
+    }
+    let code = match nodes.iter().any(|it| it.code == Code::LittleSpace.number()) {
+        true => Code::LittleSpace,
+        false => Code::MemoryFull,
+    };
+    let failure = failure.with_code(code).without("node");
     nodes
         .iter()
         .fold(failure, |all, node| all.with("full", node))

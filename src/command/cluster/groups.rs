@@ -45,11 +45,12 @@ pub(crate) struct GroupOverview<'a> {
 pub(crate) enum GroupState {
     /// The group has a leader, and each member's node answers and has its replica.
     Ok,
-    /// The group has a leader, but a member's node does not answer or lacks the replica.
+    /// The group has a leader whose state machine runs. But a member's node does not answer or lacks the replica, or
+    /// the member's machine has stopped.
     Degraded,
     /// A quorum of voters answers and has the replica, but the group has no known leader.
     NoLeader,
-    /// The state machine of a replica has stopped.
+    /// The state machine of the leader has stopped, or that of any replica while there is no leader.
     Stopped,
     /// There is no known leader, and fewer than a quorum of voters answer and have the replica.
     NoQuorum,
@@ -155,13 +156,20 @@ impl<'a> GroupOverview<'a> {
 
     fn state(&self) -> GroupState {
         let has_leader = self.leader.is_some();
+        let is_leader = |member: &&MemberOverview| self.leader.is_none_or(|it| it == member.node);
+        let is_impaired = |member: &MemberOverview| member.status.is_none() || member.has_stopped();
         if !has_leader && self.voters_present().count() < self.quorum() {
             GroupState::NoQuorum
-        } else if self.has_stopped_replica() {
+        } else if self
+            .members
+            .iter()
+            .filter(is_leader)
+            .any(MemberOverview::has_stopped)
+        {
             GroupState::Stopped
         } else if !has_leader {
             GroupState::NoLeader
-        } else if self.members.iter().any(|member| member.status.is_none()) {
+        } else if self.members.iter().any(is_impaired) {
             GroupState::Degraded
         } else {
             GroupState::Ok
@@ -185,16 +193,18 @@ impl<'a> GroupOverview<'a> {
         self.voters().count() / 2 + 1
     }
 
-    /// Returns whether the state machine of any member has stopped. A replica also reports `stopped` while it is
-    /// loading its machine from a checkpoint, but that does not count.
+    /// Returns whether the state machine of any member has stopped.
     pub(crate) fn has_stopped_replica(&self) -> bool {
-        let mut reports = self.members.iter().filter_map(|member| member.status);
-        reports.any(|replica| {
-            replica
-                .stopped
-                .as_ref()
-                .is_some_and(|it| it != Stopped::BEING_BUILT)
-        })
+        self.members.iter().any(MemberOverview::has_stopped)
+    }
+}
+
+impl MemberOverview<'_> {
+    /// Returns whether the member's state machine has stopped. A replica also reports `stopped` while it is loading its
+    /// machine from a checkpoint, but that does not count.
+    fn has_stopped(&self) -> bool {
+        let reason = self.status.and_then(|it| it.stopped.as_ref());
+        reason.is_some_and(|it| it != Stopped::BEING_BUILT)
     }
 }
 

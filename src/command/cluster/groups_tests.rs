@@ -42,11 +42,18 @@ fn the_state_tells_apart_who_is_missing_and_whether_that_matters() {
     assert_eq!(state(follower(ONE), follower(TWO)), GroupState::NoLeader);
     assert_eq!(state(follower(ONE), down()), GroupState::NoQuorum);
     assert_eq!(state(down(), down()), GroupState::NoQuorum);
-    let stopped = GroupStatus {
-        stopped: Some("panicked".to_owned()),
-        ..group(1, ReplicaRole::Inactive, 5, 5)
+    let stopped = |node, role| {
+        let status = GroupStatus {
+            stopped: Some("panicked".to_owned()),
+            ..group(1, role, 5, 5)
+        };
+        up(node, vec![status])
     };
-    assert_eq!(state(leader(), up(TWO, vec![stopped])), GroupState::Stopped);
+    let second = || stopped(TWO, ReplicaRole::Inactive);
+    assert_eq!(state(leader(), second()), GroupState::Degraded);
+    assert_eq!(state(follower(ONE), second()), GroupState::Stopped);
+    let first = stopped(ONE, ReplicaRole::Leader);
+    assert_eq!(state(first, follower(TWO)), GroupState::Stopped);
 }
 
 #[test]

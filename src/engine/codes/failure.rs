@@ -56,6 +56,19 @@ impl Failure {
         self.with(REMEDY, program::rename_commands(&remedy.to_string()))
     }
 
+    /// Replaces the code, and keeps the facts and the remedies.
+    #[must_use]
+    pub fn with_code(self, code: Code) -> Self {
+        Self { code, ..self }
+    }
+
+    /// Removes the facts with this key.
+    #[must_use]
+    pub fn without(mut self, key: &str) -> Self {
+        self.facts.retain(|(it, _)| *it != key);
+        self
+    }
+
     /// Returns a one-line summary for use in lists: the title of the code, followed by each fact whose key is `reason`.
     #[must_use]
     pub fn summary(&self) -> String {

@@ -148,6 +148,25 @@ fn a_copy_whose_group_has_two_voters_catches_up_instead_of_leading() {
     assert_eq!(standing(&world, 0, GROUP), Some(Standing::Intact));
 }
 
+/// The other voter is elected before the copy turns out to be split. It must step down, or no recovery is possible.
+#[test]
+fn a_copy_that_has_led_leaves_a_group_of_two_voters_without_a_leader() {
+    let (mut world, copy) = grown(1);
+    order(&mut world, alter(2, 0)).unwrap();
+    changes::finish(&mut world);
+    write_at_leader(&mut world, 3);
+    put_back(&mut world, &copy);
+    world.crash(1);
+    world.steps(4 * SECOND);
+    write(&mut world, 0, 1);
+    world.steps(2 * SECOND);
+    world.cuts.clear();
+    world.start(1);
+    world.steps(5 * SECOND);
+    assert_eq!(standing(&world, 0, GROUP), Some(Standing::Split));
+    assert_eq!(leader_of(&mut world, GROUP), None);
+}
+
 /// With each restart the copy leads a higher term: a lower one than the group's, the same, and a higher one. Its log is
 /// longer than the group's.
 #[test]

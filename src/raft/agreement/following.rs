@@ -140,7 +140,13 @@ impl Replica {
             self.commit_up_to(heartbeat.commit_index, effects);
             self.advance_stable_index(heartbeat.stable_index);
             let proven = self.proven();
-            self.answer_heartbeat(from, heartbeat.round, proven, effects);
+            // A split replica never catches up, so it must not keep the leader of two voters in office (see
+            // `two_voters`). A forced recovery needs a group without a leader.
+            let round = match self.ignores_appends() {
+                true => NO_ROUND,
+                false => heartbeat.round,
+            };
+            self.answer_heartbeat(from, round, proven, effects);
             self.on_round(from, heartbeat.round, effects);
         }
     }

@@ -22,11 +22,15 @@ use alloc::vec::Vec;
 use margay_types::{Index, ReplicaNumber, Term};
 
 impl Replica {
-    /// Returns whether this replica and `member` are the group's only voters, and no change of voters is in progress.
+    /// Returns whether this replica and `member` are the group's only voters, and every change of the voters is known
+    /// to be committed. Until then, the readmission would also wait for former voters, which may be gone.
     pub(crate) fn is_only_other_voter(&self, member: ReplicaNumber) -> bool {
         let configuration = self.configuration();
         configuration.voters.len() == 2
-            && !configuration.is_joint()
+            && self
+                .configurations
+                .iter()
+                .all(|(_, it)| it.voters == configuration.voters && !it.is_joint())
             && configuration.is_voter(self.number)
             && configuration.is_voter(member)
             && member != self.number

@@ -264,8 +264,9 @@ impl Notice {
                  to {last}"
             ),
             Some(_) if code == Code::GroupSplit && is_outdated => format!(
-                "this replica has led alone from an old copy of its disk, and the group goes on with {by}; it keeps \
-                 its log up to {last}, and takes no part until `margay group replace` gives that log up"
+                "this replica has led alone from an old copy of its disk, and {by} has the group's log; it keeps its \
+                 own up to {last}, and takes no part until `margay group replace` gives that up (if the others are no \
+                 quorum: `margay recover plan`)"
             ),
             Some(entry) if code == Code::GroupSplit => format!(
                 "entry {entry} is committed here and on {by}, and is not the same; this replica keeps its log up to \

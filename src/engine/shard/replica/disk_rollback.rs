@@ -19,9 +19,8 @@
 //! When a rollback is detected, all creations are doubted. Once the local replica of group 0 is readmitted, the doubt
 //! is limited to the entries that group 0 has at that time.
 //!
-//! **Exceptions.** A replica is not fenced if its group could never readmit it, as when it is the only voter.
-//! Nor is it fenced before its group has enabled rollback checks. Such a replica keeps its vote, and
-//! reports that the group may have lost entries.
+//! **Exceptions.** A replica is not fenced for the loss of another replica if its group could never readmit it, as when
+//! it is the only voter. It keeps its vote, and reports that the group may have lost entries.
 
 use crate::codes::Code;
 use crate::shard::parts::{Environment, Notice, SiblingPayload};

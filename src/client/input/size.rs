@@ -1,6 +1,7 @@
 //! Parses sizes as users write them: `4096`, `256B`, `64 MiB`, `1.5GiB`, `1_000_000`.
 //!
-//! `64MB` is decimal. `64M` is rejected, because it can mean powers of either 1,000 or 1,024.
+//! `64MB` is decimal. `64M` is rejected, because it can mean powers of either 1,000 or 1,024. So are `64Mb`,
+//! which can mean bits, and a fraction of a byte, where the unit was probably forgotten.
 //!
 //! The server includes this file with `#[path]`, to parse the settings of a node. The file must therefore not use any
 //! other part of the client crate.
@@ -15,9 +16,15 @@ const INVALID_SIZE: &str = "it must be a size in bytes, such as 67108864 or 64Mi
 /// # Errors
 /// Fails if `text` is not a valid size or has an ambiguous unit such as `M`. The message shows a valid form.
 pub fn size(text: &str) -> Result<u64, String> {
-    let options = ParseOptions::default().reject_short_units();
-    let size = options.parse(&text.trim().replace('_', ""));
-    size.map(|it| it.0).map_err(|_| INVALID_SIZE.to_owned())
+    let text = text.trim().replace('_', "");
+    let unit = text.trim_start_matches(|it: char| !it.is_alphabetic());
+    let may_mean_bits = unit.len() == 2 && unit.ends_with('b');
+    let is_fraction_of_byte = unit.len() < 2 && text.contains('.');
+    // The parser saturates instead of reporting an overflow.
+    match ParseOptions::default().reject_short_units().parse(&text) {
+        Ok(size) if size.0 < u64::MAX && !may_mean_bits && !is_fraction_of_byte => Ok(size.0),
+        Ok(_) | Err(_) => Err(INVALID_SIZE.to_owned()),
+    }
 }
 
 /// Formats a size so that [`size`] reads the same number back: `64MiB`, or plain bytes such as `1000` if no unit
@@ -58,7 +65,19 @@ mod tests {
     #[test]
     fn invalid_sizes_are_rejected_with_an_example() {
         for text in [
-            "", "MiB", "-8MiB", "1.2.3KiB", "1,000", "8 apples", "1k", "2 G",
+            "",
+            "MiB",
+            "-8MiB",
+            "1.2.3KiB",
+            "1,000",
+            "8 apples",
+            "1k",
+            "2 G",
+            "1.5",
+            "1.5B",
+            "100Mb",
+            "1gb",
+            "99999999999999999GiB",
         ] {
             assert_eq!(size(text), Err(INVALID_SIZE.to_owned()), "{text}");
         }

@@ -48,9 +48,10 @@ pub(super) fn entries(
         // The parser may report several errors for one mistake.
         if error_lines.last() != Some(&line) {
             // The escapes of `Debug` reveal a no-break space, or another character that the eye cannot find.
-            let rest = error.span().and_then(|span| toml.get(span.start..));
-            let reason = match rest.and_then(|it| it.split([' ', '\r', '\n']).next()) {
-                Some(text) if !text.is_ascii() => format!("{}: {text:?}", error.message()),
+            let reason = match toml.lines().nth(line - 1) {
+                Some(text) if !text.is_ascii() || text.contains('\0') => {
+                    format!("{}: {text:?}", error.message())
+                }
                 Some(_) | None => error.message().to_owned(),
             };
             reader.report_malformed(line, reason);
@@ -209,6 +210,8 @@ mod tests {
         for (toml, cause) in [
             ("a =\u{a0}1", r"\u{a0}"),
             ("\u{a0}\u{a0}a = 1", r"\u{a0}"),
+            ("\u{a0} a = 1", r"\u{a0}"),
+            ("a = \"b\u{201d}", "\u{201d}"),
             ("a = '#'\u{202f}", r"\u{202f}"),
             ("a\u{200b} = 1", r"\u{200b}"),
             ("a = \u{201c}b\u{201d}", "\u{201c}"),

@@ -31,9 +31,9 @@ pub struct FullNode {
 }
 
 impl FullNode {
-    /// The message codes that make a node count as full: memory full (255), disk full (212), and a group too large for
+    /// The message codes that make a node count as full: disk full (212), memory full (255), and a group too large for
     /// memory (256). If a node reports several, the earliest in this list is used for the field `code`.
-    pub const CODES: [u16; 3] = [255, DISK_CODE, 256];
+    pub const CODES: [u16; 3] = [DISK_CODE, 255, 256];
 }
 
 impl fmt::Display for FullNode {

@@ -10,7 +10,7 @@ const DIAGNOSIS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// If `failure` has the code `LittleSpace`, asks the nodes which of them are full, and adds these nodes and the
 /// resource that they lack to the failure. They replace the node that has refused, which may itself have room. The code
-/// becomes `MemoryFull` if no disk is full. Returns any other failure unchanged.
+/// becomes `MemoryFull` if none of them lacks disk space. Returns any other failure unchanged.
 pub(crate) fn with_full_nodes(failure: Failure, globals: &Globals) -> Failure {
     if failure.code() != Code::LittleSpace {
         return failure;
@@ -37,7 +37,7 @@ mod tests {
 
     #[test]
     fn the_client_knows_the_codes_of_full_nodes() {
-        let codes = [Code::MemoryFull, Code::LittleSpace, Code::StateDoesNotFit];
+        let codes = [Code::LittleSpace, Code::MemoryFull, Code::StateDoesNotFit];
         assert_eq!(
             codes.map(Code::number),
             margay_client::operator::FullNode::CODES

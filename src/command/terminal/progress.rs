@@ -29,7 +29,8 @@ impl<'a> Progress<'a> {
         let bar = || ProgressBar::new(1_000).with_style(style.progress_chars("#-"));
         Self {
             console,
-            bar: console.can_redraw().then(bar),
+            // The bar hides itself on a terminal that cannot redraw a line, such as with `TERM=dumb`.
+            bar: console.can_redraw().then(bar).filter(|it| !it.is_hidden()),
             last_printed: Default::default(),
         }
     }

@@ -12,6 +12,7 @@ mod etcd_variables;
 mod from_etcd;
 #[cfg(feature = "etcd")]
 mod pasting;
+#[cfg(feature = "etcd")]
 mod translation;
 
 use crate::terminal::{Console, Globals, Outcome, date};

@@ -238,7 +238,9 @@ impl Cluster {
             shards: 1,
         };
         let nodes = (0..usize::from(NODES)).map(node).collect();
-        let genesis = Genesis::new("bench".to_owned(), nodes).expect("three nodes");
+        let genesis = Genesis::new("bench".to_owned(), nodes)
+            .expect("three nodes")
+            .with_rules(margay_types::Rules::NEWEST);
         for place in 0..usize::from(NODES) {
             let genesis = genesis.encode();
             self.admin(place, &Bootstrap { genesis });

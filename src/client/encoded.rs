@@ -49,8 +49,7 @@ impl Decode<'_> for Event {
 pub struct MachineNames {
     /// The name under which the nodes have registered the state machine.
     pub registered: String,
-    /// The machine's own name, which its type declares in [`Machine::NAME`], if any. Nodes of older versions cannot
-    /// report it, and this field then repeats `registered`.
+    /// The machine's own name, which its type declares in [`Machine::NAME`], if any.
     pub own: Option<String>,
 }
 

@@ -186,6 +186,8 @@ codes! {
     WrongCluster = 147, Refused, "this is another cluster";
     /// The command reaches the nodes through forwarded ports, and none of those ports leads to this node.
     OutOfReach = 148, Done, "a node cannot be asked from here";
+    /// An old release wrote the data directory, and `margay upgrade directory` has not been run on it.
+    OlderFormat = 149, Configuration, "the data directory must be upgraded first";
 
     /// A node that was listed for a new cluster already belongs to a cluster.
     NodeNotBlank = 150, Refused, "the node is not blank";
@@ -328,6 +330,8 @@ codes! {
     LittleHeadroom = 227, Done, "the next checkpoints may not fit on the disk";
     /// A group has a leader, but commits nothing, because no quorum stores its entries.
     CommitsNothing = 228, Done, "a group commits nothing";
+    /// A group from an old release serves nobody until it has raised its rules.
+    GroupUpgrading = 229, Done, "a group is being upgraded";
     /// A replica has restarted as its group's only voter. Its disk may be an old copy, so it waits for other members to
     /// make contact before it serves.
     SoleVoterListens = 230, Done, "a sole voter listens for other members";

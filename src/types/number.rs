@@ -92,7 +92,7 @@ number! {
 }
 
 impl Rules {
-    /// The first version. A cluster that was created with this version stays on it until the cluster is upgraded.
+    /// The first version.
     pub const FIRST: Self = Self::new(1);
     /// The first version in which the keys of a keyspace (a named set of groups that run the same state machine) can be
     /// spread over its groups.
@@ -129,6 +129,9 @@ impl Rules {
     /// The first version in which the default number of replicas grows with the cluster, and the metadata group can
     /// name a group's preferred leader.
     pub const GROWTH: Self = Self::new(13);
+    /// The oldest version under which a group serves. Older entries still apply under the version of their time, but a
+    /// leader raises its group to this version before it appends anything else for the state machine.
+    pub const FLOOR: Self = Self::GROWTH;
     /// The first version in which a group is sealed, so that it serves no more clients, before it is deleted.
     pub const SEALING: Self = Self::new(14);
     /// The first version in which the leader of the metadata group asks the nodes how much room they have.

@@ -9,9 +9,7 @@
 //! head. The records have their own checksums, so summing them again would be wasted work.
 
 use crate::frame::{FrameKind, HEADER_BYTES, Header};
-use crate::hello::Hello;
 use crate::peer::APPEND_HEAD_BYTES;
-use margay_types::Rules;
 use margay_types::checksum::crc32c;
 use zerocopy::FromBytes;
 use zerocopy::little_endian::{U16, U32};
@@ -51,12 +49,6 @@ pub struct Checksums {
 }
 
 impl Checksums {
-    /// Returns whether body checksums are known to the peer that sent the handshake `hello`.
-    #[must_use]
-    pub fn are_known_by(hello: &Hello) -> bool {
-        hello.common_version() >= Some(Rules::TRUST.number())
-    }
-
     /// Creates the state for a connection on which the first `bytes` bytes are to be sent unchanged, for example
     /// because they are the handshake. The first frame that gets a checksum begins after them.
     #[must_use]

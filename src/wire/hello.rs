@@ -37,7 +37,7 @@ pub const HELLO_BYTES: usize = size_of::<Layout>();
 pub const MAGIC: [u8; 8] = *b"MARGAY\0\x01";
 
 /// The oldest protocol version that this binary supports.
-pub const PROTOCOL_MIN: u16 = 1;
+pub const PROTOCOL_MIN: u16 = Rules::FLOOR.number();
 
 /// The newest protocol version that this binary supports.
 ///
@@ -286,13 +286,13 @@ impl Hello {
     ///
     /// * The refusal is `UnknownPeer` or `OtherNode`. These codes suggest that one side has an outdated table.
     /// * This hello comes from the first shard of a node in the cluster `own`, and `own` is not zero.
-    /// * The sender supports node tables, which `Rules::MEMBERS` added.
+    /// * The two nodes have a protocol version in common.
     #[must_use]
     pub fn is_introduced(&self, own: ClusterId, refusal: Code) -> bool {
         matches!(refusal, Code::UnknownPeer | Code::OtherNode)
             && self.kind == HelloKind::Peer
             && self.from_shard == ShardId::FIRST
-            && self.protocol_max >= Rules::MEMBERS.number()
+            && self.common_version().is_some()
             && self.cluster == own
             && !own.is_zero()
     }
@@ -377,7 +377,11 @@ mod tests {
             protocol_max,
             ..hello()
         };
-        assert_eq!(with_versions(1, 1).common_version(), Some(1));
+        assert_eq!(with_versions(1, PROTOCOL_MIN - 1).common_version(), None);
+        assert_eq!(
+            with_versions(1, PROTOCOL_MIN).common_version(),
+            Some(PROTOCOL_MIN)
+        );
         assert_eq!(
             with_versions(1, PROTOCOL_MAX + 1).common_version(),
             Some(PROTOCOL_MAX)

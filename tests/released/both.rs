@@ -1,14 +1,11 @@
 //! Both versions at once: clients with servers, nodes with nodes, servers with directories.
 //!
-//! `.ci/released` runs these tests with the newest release, or with one that it is given. Without programs of a release
-//! they are skipped. `events` has what the first release cannot do, `workers` what the second cannot, `doors` what
-//! the third cannot, and `grace` what the fourth cannot.
+//! `.ci/released` runs these tests with the newest release. Without its programs they are skipped.
 
 mod doors;
 mod events;
 mod grace;
 mod growth;
-mod unusual;
 mod workers;
 
 use crate::directories::{COMMANDS, ONE, THREE};
@@ -87,19 +84,12 @@ fn a_cluster_is_raised_under_load_once_all_its_nodes_are_new() {
     if rules < Rules::NEWEST {
         cluster.demand_refusal(today, &finalize);
     }
-    let demand_no_later_command = |cluster: &Cluster| {
-        if rules == Rules::FIRST {
-            cluster.demand_refusal(today, &["kv", "delete", "map", "key", "--if-version", "1"]);
-        }
-    };
-    demand_no_later_command(&cluster);
     for at in [0, 1] {
         cluster.nodes[at].stop();
         cluster.nodes[at].start(today);
         load.advance(COMMANDS);
     }
     load.hold(|| cluster.demand_health(today));
-    demand_no_later_command(&cluster);
     let first = cluster.succeeds(today, &finalize);
     let is_raised = !first.contains("nothing to raise");
     assert!(is_raised || rules == Rules::NEWEST, "{first}");

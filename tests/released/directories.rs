@@ -96,8 +96,17 @@ impl Kept {
         }
     }
 
-    /// A cluster that has the files, and does not run.
+    /// A cluster that has the files, upgraded where they need that. It does not run.
     pub(crate) fn unpack(&self, written: &Written) -> Cluster {
+        let cluster = self.unpack_unchanged(written);
+        cluster
+            .nodes
+            .iter()
+            .for_each(|it| drop(it.upgrade_directory()));
+        cluster
+    }
+
+    pub(crate) fn unpack_unchanged(&self, written: &Written) -> Cluster {
         let cluster = self.cluster();
         packed::unpack(&written.files, cluster.directory());
         cluster
@@ -176,11 +185,6 @@ impl Kept {
     /// A cluster of this version that runs on the files.
     pub(crate) fn open(&self, version: Version, written: &Written) -> Cluster {
         let mut cluster = self.unpack(written);
-        // As the manual says: the first release takes the marker that a crash has left for a foreign file.
-        let markers = cluster.nodes.iter().map(|it| it.data().join("lock.local"));
-        for marker in markers.filter(|it| version.is_first() && it.exists()) {
-            std::fs::remove_file(marker).expect("the folder is the test's own");
-        }
         verify(&cluster, version);
         cluster
             .nodes
@@ -361,19 +365,68 @@ pub(crate) fn manifest_formats(cluster: &Cluster) -> Vec<u16> {
     copies.map(format).collect()
 }
 
-/// The first release reads format 1 alone, so a node can go back to it until the cluster is raised, and no longer.
 #[test]
-fn a_cluster_of_the_first_release_keeps_its_format_until_it_is_raised_under_load() {
-    let today = Version::Today;
-    let mut cluster = THREE.open(today, &Written::read(&formats()[0], THREE.name));
-    let mut load = Load::start(&cluster, Shape::default());
-    for at in 0..3 {
-        cluster.nodes[at].stop();
-        load.advance(COMMANDS);
-        cluster.nodes[at].start(today);
-        load.hold(|| cluster.demand_health(today));
+fn an_old_directory_is_refused_unchanged_until_it_is_upgraded() {
+    for format in formats() {
+        let mut cluster = ONE.unpack_unchanged(&Written::read(&format, ONE.name));
+        let is_old = manifest_formats(&cluster)[0] < 11;
+        if is_old {
+            let before = packed::pack(cluster.directory(), &["n1"]);
+            cluster.nodes[0].demand_refusal(Version::Today);
+            let said = cluster.nodes[0].log();
+            assert!(
+                said.contains("M149") && said.contains("upgrade directory --data"),
+                "{said}"
+            );
+            assert!(before == packed::pack(cluster.directory(), &["n1"]));
+        }
+        assert_eq!(
+            cluster.nodes[0].upgrade_directory().starts_with("upgraded"),
+            is_old
+        );
+        assert!(
+            cluster.nodes[0]
+                .upgrade_directory()
+                .contains("needs no upgrade")
+        );
+        assert_eq!(manifest_formats(&cluster)[..2], [11; 2]);
     }
-    assert_eq!(manifest_formats(&cluster), [1; 12]);
+}
+
+/// The groups elect leaders and raise themselves within the first second or two.
+#[test]
+fn old_clusters_open_whole_if_nodes_are_killed_while_they_upgrade() {
+    let seed = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs();
+    println!("seed {seed}");
+    let mut random = margay_types::Random::new(seed);
+    for format in &formats()[..4] {
+        let written = Written::read(format, THREE.name);
+        let mut cluster = THREE.unpack(&written);
+        cluster.nodes.iter_mut().for_each(|it| it.spawn());
+        for _ in 0..6 {
+            std::thread::sleep(std::time::Duration::from_millis(random.below(700)));
+            let is_killed = [0; 3].map(|_| random.chance(1, 2));
+            for (node, _) in cluster.nodes.iter_mut().zip(is_killed).filter(|it| it.1) {
+                node.kill();
+                node.spawn();
+            }
+        }
+        cluster.demand_health(Version::Today);
+        let recorded = written.recorded();
+        demand_answers(&cluster, &recorded);
+        demand_sessions(&cluster, &recorded);
+        cluster.demand_agreement();
+    }
+}
+
+/// A node can go back to 0.1.3, which reads format 11, until the cluster is finalized.
+#[test]
+fn a_cluster_of_the_first_release_is_finalized_under_load() {
+    let today = Version::Today;
+    let cluster = THREE.open(today, &Written::read(&formats()[0], THREE.name));
+    let mut load = Load::start(&cluster, Shape::default());
+    load.advance(COMMANDS);
+    assert!(manifest_formats(&cluster).iter().all(|it| *it <= 11));
     let finalize = ["upgrade", "finalize", "--yes"];
     cluster.succeeds(today, &finalize);
     let again = cluster.succeeds(today, &finalize);
@@ -384,7 +437,7 @@ fn a_cluster_of_the_first_release_keeps_its_format_until_it_is_raised_under_load
     demand_short_client(today, &cluster);
     cluster.demand_agreement();
     let formats = manifest_formats(&cluster);
-    assert!(formats.chunks(4).all(|node| node[0] > 1), "{formats:?}");
+    assert!(formats.chunks(4).all(|node| node[0] == 12), "{formats:?}");
 }
 
 #[test]

@@ -65,7 +65,10 @@ fn a_cluster_with_a_lagging_node_opens_whole() {
 #[test]
 fn a_cluster_that_was_killed_during_its_finalize_opens_whole() {
     let written = written(&FINALIZING);
-    assert_eq!(manifest_formats(&FINALIZING.unpack(&written))[8..], [1; 4]);
+    assert_eq!(
+        manifest_formats(&FINALIZING.unpack_unchanged(&written))[8..],
+        [1; 4]
+    );
     FINALIZING.demand(Version::Today, &written);
 }
 

@@ -1,7 +1,7 @@
 //! Roles, the owners of sessions, and the audit.
 
 use crate::caller::{Caller, node, roles};
-use crate::client::{Client, GROUP, Told, formed, formed_by, group, keyspace, leader_of};
+use crate::client::{Client, GROUP, Told, formed, group, keyspace, leader_of};
 use crate::machine::SESSIONS_MAX;
 use crate::program::Program;
 use crate::world::World;
@@ -470,27 +470,6 @@ fn one_principal_cannot_take_all_sessions_of_a_group() {
         Told::Refused(Refusal::TooManySessions)
     );
     client(&mut world, 0, "root-b").open(&mut world);
-}
-
-#[test]
-fn older_rules_have_no_grants_and_write_no_owner() {
-    let mut world = formed_by(Rules::RESTORING, 1, 1);
-    let change = AccessChange::new("app".to_owned(), "*".to_owned(), Some(Role::Read));
-    let mut root = operator(&mut world, 0, "root");
-    let request = root.send_admin(&mut world, &change);
-    assert_eq!(
-        root.wait(&mut world, request),
-        Told::Refused(Refusal::BadRequest)
-    );
-    assert_eq!(ask(&mut world, 0, "app"), DENIED);
-    let session = client(&mut world, 0, "root")
-        .open(&mut world)
-        .attached
-        .session;
-    assert_eq!(
-        group(&mut world, 0, GROUP).unwrap().last.number(),
-        session.number()
-    );
 }
 
 fn audit(world: &mut World) -> Vec<AuditRecord> {

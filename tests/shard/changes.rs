@@ -5,7 +5,6 @@ use crate::histories::{await_aside, drop_replica, take_over};
 use crate::nodes::change;
 use crate::recovering::recover;
 use crate::replacing::{self, replace_node};
-use crate::upgrades::finalize;
 use crate::world::World;
 use core::assert_matches;
 use margay_engine::codes::Code;
@@ -13,8 +12,8 @@ use margay_simulation::disk_fault::{CrashLoss, CrashOutcome};
 use margay_types::{GroupId, Index, NodeId, Rules};
 use margay_wire::admin::{
     Cause, Change, ChangeListRequest, ChangeRefusal, ChangeRequest, ClusterSetting, Intent,
-    KeyspaceCreate, KeyspaceCreated, KeyspaceRefusal, MapRequest, MemberType, Move, NodeChange,
-    NodeRefusal, Obstacle, Order, Request, SettingsRequest, StatusRequest, read_answer,
+    KeyspaceCreate, KeyspaceCreated, MapRequest, MemberType, Move, NodeChange, NodeRefusal,
+    Obstacle, Order, Request, SettingsRequest, StatusRequest, read_answer,
 };
 
 fn node(place: usize) -> NodeId {
@@ -147,24 +146,13 @@ fn set_dead_after(
 }
 
 #[test]
-fn a_keyspace_is_placed_on_nodes_that_live_or_refused() {
-    for rules in [Rules::NEWEST, Rules::EVENTS] {
-        let mut world = formed_by(rules, 5, 0);
-        world.crash(3);
-        world.crash(4);
-        world.steps(300);
-        let created = ask(&mut world, &keyspace(5));
-        if rules < Rules::MEMBERS {
-            let refusal = KeyspaceRefusal::BadReplicaCount { max: 0 };
-            assert_eq!(created, KeyspaceCreated::Refused(refusal));
-            assert_eq!(
-                order(&mut world, alter(1, 0)),
-                Err(ChangeRefusal::RulesNeeded)
-            );
-            continue;
-        }
-        (1..=5).for_each(|id| demand_on(&mut world, GroupId::new(id), &[0, 1, 2]));
-    }
+fn a_keyspace_is_placed_on_nodes_that_live() {
+    let mut world = formed(5, 0);
+    world.crash(3);
+    world.crash(4);
+    world.steps(300);
+    ask(&mut world, &keyspace(5));
+    (1..=5).for_each(|id| demand_on(&mut world, GroupId::new(id), &[0, 1, 2]));
 }
 
 #[test]
@@ -299,10 +287,8 @@ fn a_new_data_directory_gets_all_replicas_of_its_node() {
 }
 
 #[test]
-fn an_upgraded_cluster_asks_its_groups_and_moves_nothing_by_itself() {
+fn a_cluster_from_before_membership_changes_replaces_no_node_by_itself() {
     let mut world = formed_by(Rules::EVENTS, 4, 3);
-    let before = mapped(&mut world, GROUP);
-    finalize(&mut world, &[]);
     finish(&mut world);
     let never = (
         ClusterSetting::DEAD_AFTER.name.to_owned(),
@@ -313,10 +299,6 @@ fn an_upgraded_cluster_asks_its_groups_and_moves_nothing_by_itself() {
         Ok(vec![never])
     );
     assert_eq!(set_dead_after(&mut world, None), Ok(Vec::new()));
-    demand_on(&mut world, GROUP, &before);
-    begin_move(&mut world, GROUP, 1, 0);
-    finish(&mut world);
-    demand_on(&mut world, GROUP, &[0, 2, 3]);
 }
 
 /// The kept log of group 0 lacks a move. It wants the replica where it was, and must not take it back there.

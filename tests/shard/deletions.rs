@@ -211,19 +211,6 @@ fn a_deleted_group_is_not_created_again() {
     }
 }
 
-#[test]
-fn older_rules_delete_nothing() {
-    let mut world = crate::client::formed_by(Rules::SLOTS, 1, 1);
-    let mut operator = Client::operate(&mut world, 0, 1);
-    let asked = KeyspaceDelete {
-        name: "counters".to_owned(),
-        created: Index::new(2),
-    };
-    let told = operator.insist(&mut world, &asked);
-    assert_eq!(told, KeyspaceDeleted::RulesNeeded(Rules::HEALING));
-    assert!(group(&mut world, 0, GROUP).is_some());
-}
-
 /// A node is down while a keyspace is deleted. It removes its replica when it is back.
 #[test]
 fn a_node_that_was_away_deletes_what_the_others_deleted() {

@@ -1,11 +1,11 @@
 //! A follower that was away receives entries that the leader has only on its disk.
 
-use crate::client::{Client, GROUP, Told, formed, formed_by, group, leader_of};
+use crate::client::{Client, GROUP, Told, formed, group, leader_of};
 use crate::world::{World, log_options};
 use core::assert_matches;
 use margay_engine::codes::Code;
 use margay_engine::limits::{BACKGROUND_BYTES_PER_SECOND_MIN, LOADS_FOR_FOLLOWERS_MAX};
-use margay_types::{GroupId, Index, Rules};
+use margay_types::{GroupId, Index};
 use margay_wire::admin::StatusRequest;
 
 /// Sends `count` commands of this many bytes, one after the other.
@@ -18,12 +18,9 @@ fn write(world: &mut World, client: &mut Client, count: u64, bytes: usize) {
     }
 }
 
-/// The last rules by which members that are far behind never get the state instead of entries.
-const BEFORE_STREAMS: Rules = Rules::new(Rules::HEALING.number() - 1);
-
 /// Three nodes, and a client at the leader. One follower was away while `count` commands of 20 KiB were written.
 fn one_away(count: u64) -> (World, Client, usize) {
-    let mut world = formed_by(BEFORE_STREAMS, 3, 1);
+    let mut world = crate::client::formed(3, 1);
     let leader = leader_of(&mut world, GROUP).unwrap();
     let away = (leader + 1) % 3;
     let mut client = Client::connect(&mut world, leader, 1);

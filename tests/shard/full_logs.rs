@@ -1,6 +1,6 @@
 //! Logs without room, in a cluster whose shards tell each other about their room.
 
-use crate::client::{Client, GROUP, Session, Told, formed, formed_by, leader_of};
+use crate::client::{Client, GROUP, Session, Told, formed, leader_of};
 use crate::deletions::delete;
 use crate::histories::ask;
 use crate::machine::break_at;
@@ -12,7 +12,6 @@ use margay_engine::codes::Code;
 use margay_engine::limits::{REBALANCE_DELAY_TICKS, RECENTLY_FULL_NS, TICK_NS};
 use margay_engine::storage::SpaceLevel;
 
-use margay_types::Rules;
 use margay_wire::admin::{LogsRequest, StatusRequest};
 use margay_wire::refusal::Refusal;
 
@@ -226,13 +225,10 @@ fn grow(world: &mut World, leader: usize) {
     }
 }
 
-/// The last rules by which nobody gets the state of the others. Logs then only grow until an operator helps.
-const BEFORE_STREAMS: Rules = Rules::new(Rules::HEALING.number() - 1);
-
 /// One machine panics, so its node stores entries that it cannot apply. The other nodes continue.
 #[test]
 fn a_log_that_only_grows_says_how_long_there_is_room() {
-    let mut world = formed_by(BEFORE_STREAMS, 3, 1);
+    let mut world = crate::client::formed(3, 1);
     let leader = leader_of(&mut world, GROUP).unwrap();
     let broken = (leader + 1) % 3;
     break_at(broken);
@@ -245,7 +241,7 @@ fn a_log_that_only_grows_says_how_long_there_is_room() {
 
 #[test]
 fn while_a_node_is_away_its_leaders_say_how_long_there_is_room() {
-    let mut world = formed_by(BEFORE_STREAMS, 3, 1);
+    let mut world = crate::client::formed(3, 1);
     let leader = leader_of(&mut world, GROUP).unwrap();
     let away = (leader + 1) % 3;
     world.isolate(away);

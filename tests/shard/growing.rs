@@ -1,15 +1,14 @@
 //! Nodes join and leave, and a default number of replicas grows with the cluster.
 
 use crate::changes::{alter, ask, demand_on, finish, mapped, order};
-use crate::client::{Client, GROUP, formed, formed_by, group, keyspace, leader_of};
+use crate::client::{Client, GROUP, formed, group, keyspace, leader_of};
 use crate::nodes::{change, demand_served, known};
-use crate::upgrades::finalize;
 use crate::world::World;
 use core::assert_matches;
 use margay_engine::shard::ShardError;
-use margay_types::{GroupId, Rules};
+use margay_types::GroupId;
 use margay_wire::admin::{
-    ChangeRefusal, NodeChange, NodeEnd, NodeRefusal, NodeReplace, NodeReplaced, NodeState, Order,
+    ChangeRefusal, NodeChange, NodeEnd, NodeRefusal, NodeReplace, NodeReplaced, NodeState,
 };
 
 fn state_of(world: &mut World, place: usize) -> NodeState {
@@ -147,17 +146,6 @@ fn a_keyspace_that_was_altered_to_fewer_replicas_does_not_grow_back() {
     assert_eq!(order(&mut world, alter(1, 0)), Ok(Vec::new()));
     finish(&mut world);
     assert_eq!(replicas_after_joins(&mut world), [1]);
-}
-
-/// Older rules did not record whether a number was named, and an upgrade must not begin to copy data.
-#[test]
-fn a_keyspace_from_before_rules_13_keeps_its_replicas() {
-    let mut world = formed_by(Rules::GRACE, 1, 1);
-    let (keyspace, replicas) = (keyspace(1).name, 5);
-    let grow = Order::Grow { keyspace, replicas };
-    assert_eq!(order(&mut world, grow), Err(ChangeRefusal::RulesNeeded));
-    finalize(&mut world, &[]);
-    assert_eq!(replicas_after_joins(&mut world), [1, 1]);
 }
 
 /// The end of the drain lets the group grow to all three nodes. A leave that was checked against its single replica

@@ -1,10 +1,10 @@
 //! A recovery is decided once, and replicas of different histories tell each other apart.
 
-use crate::client::{Client, GROUP, Told, formed, formed_by, keyspace, leader_of};
+use crate::client::{Client, GROUP, Told, formed, keyspace, leader_of};
 use crate::recovering::{applied, count, look};
 use crate::world::World;
 use core::assert_matches;
-use margay_types::{Ballot, ClusterId, GroupId, Rules};
+use margay_types::{Ballot, ClusterId, GroupId};
 use margay_wire::admin::{
     GroupsCountOn, KeyspaceCreate, KeyspaceCreated, RecoverStep, RecoveryAction, RecoveryAnswer,
     RecoveryPromise, RecoveryRestart, RecoveryStep, ReplicaCondition, ReplicaRecover,
@@ -235,36 +235,31 @@ fn of_a_fork_nothing_passes_and_nothing_is_erased_until_an_operator_chooses() {
 /// Each run lets the other survivor stand aside, and neither has a ballot.
 #[test]
 fn two_runs_of_an_older_command_line_erase_nothing() {
-    for rules in [Rules::EVENTS, Rules::NEWEST] {
-        let mut world = formed_by(rules, 3, 1);
-        let leader = leader_of(&mut world, GROUP).unwrap();
-        write(&mut world, leader, 3);
-        world.steps(150);
-        world.crash(2);
-        world.isolate(0);
-        let mut ends = Vec::new();
-        for place in 0..2 {
-            let remains = world.until("it gives up", |world| {
-                Some(look(world, place, GROUP)).filter(|it| it.leader.is_none())
-            });
-            let (last, greatest) = (remains.last, remains.greatest);
-            let aside = RecoverStep::StandAside { kept: greatest };
-            for step in [aside, RecoverStep::TakeOver { last, greatest }] {
-                let told = ask(&mut world, place, &ReplicaRecover { group: GROUP, step });
-                assert_eq!(told, ReplicaRecovered::Done);
-            }
-            ends.push((remains.replica, last));
+    let mut world = formed(3, 1);
+    let leader = leader_of(&mut world, GROUP).unwrap();
+    write(&mut world, leader, 3);
+    world.steps(150);
+    world.crash(2);
+    world.isolate(0);
+    let mut ends = Vec::new();
+    for place in 0..2 {
+        let remains = world.until("it gives up", |world| {
+            Some(look(world, place, GROUP)).filter(|it| it.leader.is_none())
+        });
+        let (last, greatest) = (remains.last, remains.greatest);
+        let aside = RecoverStep::StandAside { kept: greatest };
+        for step in [aside, RecoverStep::TakeOver { last, greatest }] {
+            let told = ask(&mut world, place, &ReplicaRecover { group: GROUP, step });
+            assert_eq!(told, ReplicaRecovered::Done);
         }
-        world.cuts.clear();
-        world.steps(300);
-        for (place, (replica, last)) in ends.into_iter().enumerate() {
-            let now = look(&mut world, place, GROUP);
-            assert!(reasons(&mut world, place).contains(&FORKED), "{rules}");
-            assert!(
-                now.replica == replica && now.last > last,
-                "{rules}: {now:?}"
-            );
-        }
+        ends.push((remains.replica, last));
+    }
+    world.cuts.clear();
+    world.steps(300);
+    for (place, (replica, last)) in ends.into_iter().enumerate() {
+        let now = look(&mut world, place, GROUP);
+        assert!(reasons(&mut world, place).contains(&FORKED));
+        assert!(now.replica == replica && now.last > last, "{now:?}");
     }
 }
 

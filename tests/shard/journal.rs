@@ -67,7 +67,7 @@ fn a_time_without_a_leader_has_one_line_and_one_for_its_end() {
 
 #[test]
 fn versions_are_told_once_and_not_again_after_a_restart() {
-    let mut world = formed_by(Rules::KEEPING, 1, 1);
+    let mut world = formed_by(Rules::FLOOR, 1, 1);
     lines(&mut world, 0);
     let raise = Some(Raise {
         rules: Rules::NEWEST,

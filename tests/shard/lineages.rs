@@ -193,28 +193,6 @@ fn a_committed_entry_is_kept_although_the_others_used_its_term_again() {
     }
 }
 
-/// Before the members compare their lineages, only the machine notices it.
-#[test]
-fn a_replica_whose_log_time_goes_back_is_not_refilled() {
-    let mut scene = Scene::new(Rules::EVENTS);
-    scene.demand_reused_term(Scene::answer_in_a_new_term);
-    let (world, place) = (&mut scene.world, scene.remembers);
-    world.start(place);
-    world.steps(5 * SECOND);
-    assert_eq!(
-        codes(world, place),
-        [Code::StoppedMachine, Code::GroupSplit]
-    );
-    let mut replicas = world.shard(place).replicas();
-    assert_eq!(
-        replicas
-            .find(|it| it.group == GROUP)
-            .unwrap()
-            .received_checkpoints,
-        0
-    );
-}
-
 #[test]
 fn entries_of_the_last_second_are_kept_if_a_member_is_proven_to_have_forgotten() {
     for is_freed in [false, true] {

@@ -1,14 +1,14 @@
 //! What operators see of kept entries, and how they give up those that no member has.
 
-use crate::client::{Client, GROUP, formed_by, keyspace, leader_of};
+use crate::client::GROUP;
 use crate::histories::{ask, reasons, run, survivor};
 use crate::shelf::{LARGE_BYTES, Shelves, view};
 use crate::world::World;
 use margay_engine::codes::Code;
-use margay_types::{GroupId, Index, Rules};
+use margay_types::Index;
 use margay_wire::admin::{
-    KeptReport, KeptRequest, KeyspaceCreate, KeyspaceCreated, KeyspaceRefusal, LogsRequest,
-    RecoverStep, RecoveryAction, RecoveryAnswer, RecoveryStep, ReplicaRecovered,
+    KeptReport, KeptRequest, LogsRequest, RecoverStep, RecoveryAction, RecoveryAnswer,
+    RecoveryStep, ReplicaRecovered,
 };
 
 const DONE: RecoveryAnswer = RecoveryAnswer::Step(ReplicaRecovered::Done);
@@ -124,21 +124,6 @@ fn a_node_tells_its_live_entries_and_the_version_that_they_need() {
     let logs = ask(&mut shelves.world, 0, &LogsRequest);
     assert_eq!(logs.keeping_machines, ["shelf"]);
     assert_eq!(logs.oldest_versions, [("shelf".to_owned(), 1, GROUP)]);
-}
-
-#[test]
-fn no_keyspace_of_a_keeping_machine_is_made_under_rules_that_refuse_its_commands() {
-    let mut world = formed_by(Rules::READERS, 1, 0);
-    let leader = leader_of(&mut world, GroupId::SYSTEM).unwrap();
-    let asked = KeyspaceCreate {
-        machine: "shelf".to_owned(),
-        ..keyspace(1)
-    };
-    let answer = Client::operate(&mut world, leader, 1).insist(&mut world, &asked);
-    assert_eq!(
-        answer,
-        KeyspaceCreated::Refused(KeyspaceRefusal::UnknownMachine)
-    );
 }
 
 /// Otherwise an operator would give up an entry that a member still has.

@@ -10,7 +10,6 @@ use crate::replacing::{begin, finish};
 use crate::world::World;
 use core::assert_matches;
 use margay_engine::shard::ReplicaView;
-use margay_engine::storage::node_manifest::format_of;
 use margay_raft::Configuration;
 use margay_simulation::disk_fault::{CrashLoss, CrashOutcome};
 use margay_types::{
@@ -730,27 +729,4 @@ fn a_recovered_group_keeps_its_passive_members_and_can_drop_dead_learners() {
     scene.world.start(b);
     scene.world.start(c);
     scene.demand_members(&[a, d, e], &[]);
-}
-
-/// These nodes have not learned yet that the rules were raised. The binary before could not read such members.
-#[test]
-fn no_node_stores_newer_members_before_its_manifest_says_so() {
-    let mut scene = Scene::by(Rules::EVENTS);
-    let [a, b, c, d, _] = scene.places;
-    let wishes = scene.wishes(&[a, b, c], &[d]);
-    scene.send(&wishes);
-    scene.world.until("all members have the change", |world| {
-        let has_it = |place: &usize| {
-            view(world, *place).is_some_and(|it| !it.replica.configuration().fits_version_1())
-        };
-        let changed: Vec<usize> = (0..NODES_COUNT).filter(has_it).collect();
-        for place in &changed {
-            let manifest = world.nodes[*place]
-                .disk
-                .bytes("data/manifest.a".as_ref())
-                .unwrap();
-            assert_eq!(manifest[12..14], format_of(Rules::MEMBERS).to_le_bytes());
-        }
-        (changed.len() == 4).then_some(())
-    });
 }

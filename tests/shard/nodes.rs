@@ -1,6 +1,6 @@
 //! The table of nodes: who is let in, who ends, and where the nodes find each other.
 
-use crate::client::{Client, GROUP, Told, formed, formed_by, group, leader_of};
+use crate::client::{Client, GROUP, Told, formed, group, leader_of};
 use crate::growing::join;
 use crate::recovering::recover;
 use crate::replacing::{begin, finish, replace_node};
@@ -8,7 +8,7 @@ use crate::world::World;
 use core::assert_matches;
 use margay_engine::shard::ShardError;
 use margay_simulation::disk_fault::{CrashLoss, FaultPlan};
-use margay_types::{GroupId, Rules};
+use margay_types::GroupId;
 use margay_wire::admin::{
     AddressesSet, KnownNodes, KnownNodesRequest, NodeAddress, NodeChange, NodeChangeAnswer,
     NodeChangeRequest, NodeEnd, NodeRefusal, NodeState, read_answer,
@@ -314,15 +314,4 @@ fn a_leave_and_a_creation_at_once_put_no_group_on_the_leaving_node() {
         assert_eq!(is_active, !is_leave_first);
         assert_eq!(group(&mut world, leader, GROUP).is_some(), is_active);
     }
-}
-
-#[test]
-fn older_rules_have_no_table() {
-    let mut world = formed_by(Rules::EVENTS, 1, 0);
-    let node = world.nodes[0].incarnation;
-    let refused = change(&mut world, NodeChange::Drain(node));
-    assert_eq!(refused, Err(NodeRefusal::RulesNeeded));
-    let set = AddressesSet(Vec::new());
-    let refused = Client::operate(&mut world, 0, 7).admin(&mut world, &set);
-    assert_eq!(refused, Err(NodeRefusal::RulesNeeded));
 }

@@ -1,6 +1,6 @@
 //! Options that an operator changes.
 
-use crate::client::{Client, GROUP, Session, Told, formed, formed_by, keyspace, leader_of};
+use crate::client::{Client, GROUP, Session, Told, formed, keyspace, leader_of};
 use crate::forgetting::health;
 use crate::histories::ask;
 use crate::memory::until_equal;
@@ -9,7 +9,7 @@ use core::assert_matches;
 use margay_engine::codes::Code;
 use margay_engine::limits::OPTIONS_BYTES_MAX;
 use margay_resources::map::{Full, Limits, Put, Written};
-use margay_types::{GroupId, Rules};
+use margay_types::GroupId;
 use margay_wire::Refusal;
 use margay_wire::admin::{
     GroupOptions, KeyspaceCreate, OptionsAnswer, OptionsChange, OptionsRequest,
@@ -170,13 +170,5 @@ fn options_are_refused_with_a_reason() {
     assert_matches!(
         operator.wait(&mut world, request),
         Told::Refused(Refusal::BadRequest)
-    );
-
-    let mut world = formed_by(Rules::new(Rules::TRUST.number() - 1), 1, 0);
-    create_map(&mut world);
-    assert!(
-        alter(&mut world, 0, limit(5))
-            .unwrap_err()
-            .contains("upgrade finalize")
     );
 }

@@ -2,7 +2,7 @@
 
 use crate::caller::{Caller, node, reading_at, roles};
 use crate::client::{Client, GROUP, formed};
-use crate::machine::{Count, Tell, break_at};
+use crate::machine::{Tell, break_at};
 use crate::program::Program;
 use crate::timeouts::core;
 use crate::world::World;
@@ -12,11 +12,11 @@ use margay_engine::limits::READER_LAG_ENTRIES_MAX;
 use margay_machine::Encode;
 use margay_raft::message::{Heartbeat, Message};
 use margay_raft::{AppendEntries, Position};
-use margay_types::{Index, OperationId, Rules};
+use margay_types::{Index, OperationId};
 use margay_wire::admin::{GroupTransfer, Intent};
 use margay_wire::client::Identity;
 use margay_wire::peer::{AppendHead, Envelope, MessagesWriter, messages};
-use margay_wire::{FrameKind, Refusal, Splitter};
+use margay_wire::{FrameKind, Splitter};
 use std::time::Duration;
 
 const TELL: u16 = 3;
@@ -381,47 +381,4 @@ fn a_query_can_wait_for_the_next_entry() {
             assert_eq!(reader.counted(&mut world, query), count);
         }
     }
-}
-
-#[test]
-fn an_older_server_answers_at_once_instead_of_waiting() {
-    let mut world = formed(3, 1);
-    let mut program = Program::new(5_000);
-    program.rules = Rules::ACCESS;
-    let (mut reader, mut later) = (
-        Caller::open(&mut world, program, Strategy::default()),
-        Strategy::default(),
-    );
-    later.after = Some(Index::new(u64::MAX));
-    let query = reader.ask_as(Some(reader.key), Sequential, later);
-    assert!(reader.until(&mut world, |it| it.has_answer(query)) < 5);
-    assert_eq!(reader.counted(&mut world, query), 0);
-}
-
-#[test]
-fn older_servers_serve_all_at_the_leader() {
-    let mut world = formed(3, 1);
-    let mut program = Program::new(5_000);
-    program.rules = Rules::EVENTS;
-    let mut caller = Caller::open(&mut world, program, reading_at(ReadAt::Follower));
-    let (answer_bytes, filler) = (0, String::new());
-    caller.submit(
-        1,
-        &Count {
-            answer_bytes,
-            filler,
-        },
-    );
-    let query = caller.ask(Sequential);
-    assert_eq!(caller.counted(&mut world, query), 1);
-    caller.steps(&mut world, 100);
-    assert_eq!(caller.reads_at(), None);
-    let query = caller
-        .program
-        .protocol
-        .identify((GROUP, Index::ZERO), ReadAt::Leader, u64::MAX);
-    assert_eq!(
-        caller.answer(&mut world, query).1,
-        Err(Refusal::VersionRefused)
-    );
 }

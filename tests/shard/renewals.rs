@@ -49,8 +49,6 @@ fn an_idle_session_stays_confirmed_by_few_entries() {
     assert!(age_ms <= 850 && entries <= 9, "{age_ms} ms, {entries}");
     let (age_ms, entries) = idle(Rules::NEWEST, Renewal::Eager);
     assert!(age_ms <= 300 && entries <= 21, "{age_ms} ms, {entries}");
-    let (age_ms, _) = idle(Rules::EVENTS, Renewal::Eager);
-    assert!(age_ms <= 300, "{age_ms} ms with older servers");
 }
 
 #[test]

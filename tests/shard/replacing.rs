@@ -1,6 +1,6 @@
 //! A replica is replaced by a new one on the same node, whatever happens in between.
 
-use crate::client::{Client, GROUP, Told, formed, formed_by, group, keyspace, leader_of};
+use crate::client::{Client, GROUP, Told, formed, group, keyspace, leader_of};
 use crate::recovering::look;
 use crate::world::World;
 use core::assert_matches;
@@ -247,9 +247,8 @@ pub(crate) fn replace_node(world: &mut World, place: usize, lost: Incarnation) {
 /// The power fails at any time, and the operator repeats the command. Later groups are created on the new node, too.
 #[test]
 fn a_blank_node_takes_the_place_of_a_lost_one() {
-    let failures = [None, Some(0), Some(3), Some(20)].into_iter();
-    for (rules, fails_after) in failures.flat_map(|it| [(Rules::EVENTS, it), (Rules::NEWEST, it)]) {
-        let mut world = formed_by(rules, 3, 2);
+    for fails_after in [None, Some(0), Some(3), Some(20)] {
+        let mut world = formed(3, 2);
         count(&mut world, 1);
         let place = (leader_of(&mut world, GroupId::SYSTEM).unwrap() + 1) % 3;
         world.crash(place);
@@ -265,11 +264,6 @@ fn a_blank_node_takes_the_place_of_a_lost_one() {
         }
         for id in 0..=2 {
             let id = GroupId::new(id);
-            // Since then, the cluster does it by itself.
-            if rules < Rules::MEMBERS {
-                let old = begin(&mut world, id, place);
-                assert_eq!(finish(&mut world, id, place, old), NEW);
-            }
             demand_whole(&mut world, id);
             assert_eq!(group(&mut world, place, id).unwrap().replica, NEW);
         }
@@ -417,10 +411,6 @@ fn what_would_cost_the_quorum_or_cannot_be_is_refused() {
     begin(&mut world, GROUP, place);
     let told = ask(&mut world, GROUP, other, (None, Intent::Begin));
     assert_eq!(told, refused(ReplaceRefusal::ChangeUnderWay));
-    let mut world = formed_by(Rules::SLOTS, 3, 1);
-    let told = ask(&mut world, GROUP, place, (None, Intent::Begin));
-    let needed = ReplaceRefusal::RulesNeeded(Rules::HEALING);
-    assert_eq!(told, refused(needed));
 }
 
 /// Begins to replace a healthy voter while the leader still counts on one that has just died. Returns both places, and

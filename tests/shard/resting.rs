@@ -1,9 +1,9 @@
 //! Idle groups cost nothing. They must react at once when a client needs them, or when their leader is gone.
 
-use crate::client::{Client, GROUP, Told, formed, formed_by, group, leader_of};
+use crate::client::{Client, GROUP, Told, formed, group, leader_of};
 use crate::world::World;
 use core::assert_matches;
-use margay_types::{GroupId, Rules};
+use margay_types::GroupId;
 use margay_wire::client::QueryLevel;
 
 /// After this many steps, idle groups are at rest.
@@ -17,17 +17,16 @@ fn bytes_in_a_second(world: &mut World) -> usize {
     sum(world) - before
 }
 
-/// The number of bytes must not grow with the number of groups. Under the first rules, it does.
+/// The number of bytes must not grow with the number of groups.
 #[test]
 fn idle_groups_send_nothing() {
-    let sent = |rules, groups| {
-        let mut world = formed_by(rules, 3, groups);
+    let sent = |groups| {
+        let mut world = formed(3, groups);
         world.steps(CALM);
         bytes_in_a_second(&mut world)
     };
-    let (few, many) = (sent(Rules::NEWEST, 2), sent(Rules::NEWEST, 40));
+    let (few, many) = (sent(2), sent(40));
     assert_eq!(few, many);
-    assert!(sent(Rules::FIRST, 40) > 10 * many);
 }
 
 #[test]

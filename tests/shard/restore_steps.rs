@@ -2,8 +2,8 @@
 
 use crate::backups::{ERA, STATE, save, saved_shelves, try_ask};
 use crate::changes::ask;
-use crate::client::{Client, GROUP, Told, formed, formed_by, leader_of};
-use crate::histories::{await_same, reasons, write};
+use crate::client::{Client, GROUP, Told, formed, leader_of};
+use crate::histories::{await_same, reasons};
 use crate::machine::Tell;
 use crate::replacing;
 use crate::shelf::view;
@@ -15,7 +15,6 @@ use margay_engine::limits::{
 };
 use margay_machine::era_of;
 use margay_simulation::disk_fault::{CrashLoss, FaultPlan};
-use margay_types::Rules;
 use margay_wire::admin::backup::{KeyspaceRestored, RestoreAction, RestoreStage, RestoreStep};
 use margay_wire::admin::{KeyspaceCreated, KeyspaceRefusal};
 use margay_wire::client::QueryLevel;
@@ -324,24 +323,4 @@ fn a_state_that_the_machine_cannot_read_is_named() {
     let stage = step(&mut world, 0, &RestoreAction::Look);
     assert_matches!(stage, Some(RestoreStage::Failed(_)));
     expect_closed(&mut world, 0);
-}
-
-#[test]
-fn older_rules_give_a_backup_and_take_none() {
-    for rules in [Rules::FIRST, Rules::KEEPING] {
-        let mut old = formed_by(rules, 1, 1);
-        write(&mut old, 0, 3);
-        let saved = save(&mut old, GROUP);
-        assert_eq!(
-            ask(&mut old, &saved.request(STATE)),
-            KeyspaceRestored::RulesNeeded(Rules::RESTORING)
-        );
-        let mut world = saved.new_cluster(3);
-        send(&mut world, 0, &saved.actions());
-        open(&mut world);
-        await_same(&mut world, &[0, 1, 2]);
-        let mut client = Client::connect(&mut world, 0, 1);
-        let request = client.query(&mut world, QueryLevel::Causal);
-        assert_eq!(client.wait(&mut world, request), Told::Done(vec![3]));
-    }
 }

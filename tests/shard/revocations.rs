@@ -1,12 +1,12 @@
 //! An operator lists sessions, and ends one.
 
 use crate::caller::{Caller, roles};
-use crate::client::{Client, GROUP, Told, formed, formed_by, group, leader_of};
+use crate::client::{Client, GROUP, Told, formed, group, leader_of};
 use crate::program::Program;
 use crate::world::World;
 use margay_client::{Renewal, Strategy};
 use margay_engine::limits::SESSIONS_PER_PAGE_MAX;
-use margay_types::{ClientId, Rules, SessionId};
+use margay_types::{ClientId, SessionId};
 use margay_wire::Refusal;
 use margay_wire::admin::{SessionExpire, SessionListRequest, SessionRow};
 
@@ -78,21 +78,19 @@ fn a_client_that_goes_on_is_told_and_gains_nothing_by_a_new_leader() {
 }
 
 #[test]
-fn neither_another_client_nor_older_rules_let_a_session_be_expired() {
-    for (rules, refusal) in [
-        (Rules::NEWEST, Refusal::UnknownSession),
-        (Rules::KEEPING, Refusal::BadRequest),
-    ] {
-        let mut world = formed_by(rules, 3, 1);
-        let [leader, ..] = roles(&mut world);
-        Client::connect(&mut world, leader, 1).open(&mut world);
-        let mut operator = Client::operate(&mut world, leader, 2);
-        let session = only_session(&mut world, &mut operator).session;
-        let asked = SessionExpire::new(GROUP, session, ClientId::new([1; 16]));
-        let request = operator.send_admin(&mut world, &asked);
-        assert_eq!(operator.wait(&mut world, request), Told::Refused(refusal));
-        assert_eq!(only_session(&mut world, &mut operator).ends_in_ms, None);
-    }
+fn a_session_is_not_expired_under_the_name_of_another_client() {
+    let mut world = formed(3, 1);
+    let [leader, ..] = roles(&mut world);
+    Client::connect(&mut world, leader, 1).open(&mut world);
+    let mut operator = Client::operate(&mut world, leader, 2);
+    let session = only_session(&mut world, &mut operator).session;
+    let asked = SessionExpire::new(GROUP, session, ClientId::new([1; 16]));
+    let request = operator.send_admin(&mut world, &asked);
+    assert_eq!(
+        operator.wait(&mut world, request),
+        Told::Refused(Refusal::UnknownSession)
+    );
+    assert_eq!(only_session(&mut world, &mut operator).ends_in_ms, None);
 }
 
 #[test]

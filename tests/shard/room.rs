@@ -1,12 +1,12 @@
 //! Room in the log and in memory. It must be freed when it is no longer needed. A node without room must report that
 //! and continue.
 
-use crate::client::{Client, GROUP, Session, Told, formed, formed_by, group, leader_of};
+use crate::client::{Client, GROUP, Session, Told, formed, group, leader_of};
 use crate::world::World;
 use core::assert_matches;
 use margay_engine::limits::HOUSEKEEPING_TICKS;
 use margay_engine::storage::SpaceLevel;
-use margay_types::{GroupId, Index, Rules};
+use margay_types::{GroupId, Index};
 use margay_wire::refusal::Refusal;
 
 /// A group wrote only once, long ago, and its checkpoint is in the oldest segment. It must write another checkpoint,
@@ -169,10 +169,9 @@ fn a_word_about_room_that_was_lost_is_said_again() {
     });
 }
 
-/// A cluster, a client with a session at the leader of its first group, and the two followers. Under the first rules,
-/// the leader is not told about a full log, so it continues until the log is full.
+/// A cluster, a client with a session at the leader of its first group, and the two followers.
 fn led() -> (World, Client, Session, [usize; 2]) {
-    let mut world = formed_by(Rules::FIRST, 3, 1);
+    let mut world = crate::client::formed(3, 1);
     let leader = leader_of(&mut world, GROUP).unwrap();
     let mut client = Client::connect(&mut world, leader, 1);
     let session = client.open(&mut world);

@@ -1,10 +1,10 @@
 //! A session ends when its client is silent for its timeout: not before, and on time even without other traffic. The
 //! cluster's own group has no sessions.
 
-use crate::client::{Client, GROUP, Told, formed, formed_by, group, leader_of};
+use crate::client::{Client, GROUP, Told, formed, group, leader_of};
 use crate::machine::SESSIONS_MAX;
 use core::assert_matches;
-use margay_types::{GroupId, Rules};
+use margay_types::GroupId;
 use margay_wire::client::QueryLevel;
 use margay_wire::refusal::Refusal;
 
@@ -127,11 +127,8 @@ enum Word {
 #[test]
 fn a_session_lives_as_long_as_its_client_says_anything() {
     use Word::{Asks, Attaches, OpensAgain, RepeatsCommand};
-    let words = [Attaches, OpensAgain, Asks, RepeatsCommand];
-    let by_newest = words.map(|word| (word, Rules::NEWEST));
-    // Under the first rules, the log entry of an opening does not refresh the session.
-    for (word, rules) in by_newest.into_iter().chain([(OpensAgain, Rules::FIRST)]) {
-        let mut world = formed_by(rules, 3, 1);
+    for word in [Attaches, OpensAgain, Asks, RepeatsCommand] {
+        let mut world = formed(3, 1);
         let leader = leader_of(&mut world, GROUP).unwrap();
         let mut client = Client::connect(&mut world, leader, 1);
         let request = client.send_open(&mut world, 2_000);

@@ -6,11 +6,8 @@ use core::assert_matches;
 use margay_types::{GroupId, Rules};
 use margay_wire::admin::{
     KeyspaceCreate, KeyspaceCreateSpread, KeyspaceCreated, KeyspaceDetailsRequest, KeyspaceRefusal,
-    MapRequest, Raise, SlotMapRequest, Slots, Spread, SpreadCreated, UpgradeRequest,
+    MapRequest, SlotMapRequest, Slots, Spread, SpreadCreated,
 };
-
-/// The last rules without slots.
-const BEFORE: Rules = Rules::new(Rules::SLOTS.number() - 1);
 
 /// An operator with a new connection to a node.
 fn operator(world: &mut World, place: usize) -> Client {
@@ -28,27 +25,9 @@ fn create_spread(world: &mut World, groups: u32) -> SpreadCreated {
     operator(world, leader).insist(world, &asked)
 }
 
-fn finalize(world: &mut World) {
-    let raise = Raise {
-        rules: Rules::NEWEST,
-        machines: Vec::new(),
-        without: Vec::new(),
-    };
-    let raise = Some(raise);
-    world.until("the rules are raised", |world| {
-        let leader = leader_of(world, GroupId::SYSTEM)?;
-        let raise = raise.clone();
-        let answer = operator(world, leader).insist(world, &UpgradeRequest { raise });
-        (answer.rules_in_force == Rules::NEWEST).then_some(())
-    });
-}
-
 #[test]
-fn keys_are_spread_as_soon_as_the_rules_know_slots() {
-    let mut world = formed_by(BEFORE, 3, 0);
-    let refused = SpreadCreated::RulesNeeded(Rules::SLOTS);
-    assert_eq!(create_spread(&mut world, 3), refused);
-    finalize(&mut world);
+fn every_node_knows_how_keys_are_spread() {
+    let mut world = formed_by(Rules::NEWEST, 3, 0);
     let created = create_spread(&mut world, 3);
     let SpreadCreated::Answered(KeyspaceCreated::Created(keyspace)) = created else {
         panic!("{created:?}");
@@ -96,7 +75,7 @@ fn what_no_keyspace_may_be_is_refused_for_a_spread_one_too() {
 
 #[test]
 fn how_a_keyspace_was_made_is_told_by_whichever_rules_that_was() {
-    for rules in [Rules::FIRST, BEFORE, Rules::NEWEST] {
+    for rules in [Rules::FIRST, Rules::NEWEST] {
         let mut world = formed_by(rules, 1, 2);
         let mut ask = |name: &str| {
             let name = name.to_owned();

@@ -119,10 +119,3 @@ fn a_rebalancing_evens_out_the_leaders_and_that_outlasts_a_restart() {
     await_handovers(&mut world);
     assert_eq!(leads(&mut world), Some(even));
 }
-
-/// Binaries of these rules could not decode the choice of a leader.
-#[test]
-fn a_rebalancing_under_older_rules_ends_without_choosing_leaders() {
-    let mut world = rebalanced(Rules::GRACE);
-    assert_eq!(order(&mut world, Order::Rebalance), Ok(Vec::new()));
-}

@@ -2,11 +2,11 @@
 
 use crate::caller::node;
 use crate::changes::ask;
-use crate::client::{Client, GROUP, formed, formed_by, leader_of};
+use crate::client::{Client, GROUP, formed, leader_of};
 use crate::world::World;
 use margay_engine::limits::TICK_NS;
 use margay_raft::Replica;
-use margay_types::{GroupId, Rules, Ticks};
+use margay_types::{GroupId, Ticks};
 use margay_wire::admin::{
     ChangeRefusal, ClusterSetting, GroupTransfer, Intent, SettingsRequest, TimingRequest,
 };
@@ -122,16 +122,11 @@ fn a_silent_start_does_not_begin_again_with_a_longer_timeout_and_ends_at_rest() 
 }
 
 #[test]
-fn values_out_of_range_and_older_rules_are_refused() {
+fn values_out_of_range_are_refused() {
     let mut world = formed(1, 1);
     let leases = ClusterSetting::LEASES;
     for (setting, value) in [(TIMEOUT, 49), (TIMEOUT, 60_001), (leases, 3)] {
         let refused = set(&mut world, setting, Some(value));
         assert_eq!(refused, Err(setting.out_of_range()));
-    }
-    let mut world = formed_by(Rules::MEMBERS, 1, 1);
-    for (setting, value) in [(TIMEOUT, 500), (leases, 1)] {
-        let refused = set(&mut world, setting, Some(value));
-        assert_eq!(refused, Err(ChangeRefusal::RulesNeeded));
     }
 }

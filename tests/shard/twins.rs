@@ -1,11 +1,11 @@
 //! Two processes with the same data directory.
 
-use crate::client::{Client, formed, formed_by};
+use crate::client::{Client, formed};
 use crate::forgetting::{SECOND, health};
 use crate::world::World;
 use margay_engine::codes::Code;
 use margay_engine::shard::PeerId;
-use margay_types::{Ballot, BootId, Index, NodeId, Rules, ShardId};
+use margay_types::{Ballot, BootId, Index, NodeId, ShardId};
 use margay_wire::Splitter;
 use margay_wire::admin::{
     ConfirmedMove, KnownNodesRequest, MovesConfirm, NodeEnd, NodeInfoRequest,
@@ -102,14 +102,6 @@ fn a_directory_that_lacks_a_confirmed_move_is_refused_for_good() {
     );
     world.start(1);
     assert_eq!(world.shard(1).node_locations().counts.moves, 1);
-}
-
-/// A node could go back to a binary that sends no count, and would be refused for good.
-#[test]
-fn moves_are_not_counted_under_older_rules() {
-    let mut world = formed_by(Rules::ACCESS, 3, 1);
-    let counts = Client::operate(&mut world, 0, 70).insist(&mut world, &MovesConfirm(Vec::new()));
-    assert_eq!(counts, None);
 }
 
 /// The table after a recovery with the log of `copied`, as a successor brings it. Of the old nodes only `kept` is left.

@@ -1,7 +1,6 @@
 //! Rules and versions are raised while the cluster works, and nothing may be lost.
 
 use crate::client::{Client, GROUP, Session, Told, formed, formed_by, group, keyspace, leader_of};
-use crate::stranger::{Mended, Mistake, mend};
 use crate::world::World;
 use core::assert_matches;
 use margay_engine::storage::manifest::{ManifestCopy, ManifestError, ManifestKind};
@@ -10,7 +9,7 @@ use margay_machine::Host;
 use margay_simulation::disk_fault::{Fault, FaultPlan};
 use margay_types::{GroupId, NodeId, Rules};
 use margay_wire::admin::{
-    KeyspaceCreate, KeyspaceCreated, KeyspaceRefusal, Raise, Upgrade, UpgradeRequest,
+    Bootstrap, KeyspaceCreate, KeyspaceCreated, KeyspaceRefusal, Raise, Upgrade, UpgradeRequest,
 };
 use margay_wire::refusal::Refusal;
 use std::path::Path;
@@ -32,7 +31,7 @@ fn rules(world: &World, place: usize, group: GroupId) -> Rules {
 }
 
 /// Whether the last release would still start on this directory.
-fn is_of_the_first_format(world: &World, place: usize) -> bool {
+fn is_of_the_last_release(world: &World, place: usize) -> bool {
     let copies = ["manifest.a", "manifest.b"].map(|name| {
         let path = Path::new("data").join(name);
         world.nodes[place].disk.bytes(&path).unwrap()
@@ -42,7 +41,7 @@ fn is_of_the_first_format(world: &World, place: usize) -> bool {
         let read = ManifestCopy::parse(ManifestKind::Node, copy);
         assert!(!matches!(read, Err(ManifestError::Newer { .. })));
     }
-    copies.iter().all(|copy| format(copy) == 1)
+    copies.iter().all(|copy| format(copy) == 11)
 }
 
 /// The contents of a node's log, durable or not. Blocks that were never written are left out.
@@ -106,7 +105,7 @@ fn count(world: &mut World, client: &mut Client, session: Session, sequence: u64
 
 #[test]
 fn a_cluster_is_raised_under_load_and_its_groups_follow() {
-    let mut world = formed_by(Rules::FIRST, 3, 2);
+    let mut world = formed_by(Rules::FLOOR, 3, 2);
     let leader = leader_of(&mut world, GROUP).unwrap();
     let mut client = Client::connect(&mut world, leader, 1);
     let session = client.open(&mut world);
@@ -115,10 +114,10 @@ fn a_cluster_is_raised_under_load_and_its_groups_follow() {
     }
     for place in 0..3 {
         assert!(
-            is_of_the_first_format(&world, place),
+            is_of_the_last_release(&world, place),
             "until an operator says so"
         );
-        assert_eq!(rules(&world, place, GROUP), Rules::FIRST);
+        assert_eq!(rules(&world, place, GROUP), Rules::FLOOR);
     }
     finalize(&mut world, &[]);
     for sequence in 20..40 {
@@ -129,7 +128,7 @@ fn a_cluster_is_raised_under_load_and_its_groups_follow() {
         world.until("every replica follows", |world| {
             (rules(world, place, id) == Rules::NEWEST).then_some(())
         });
-        assert!(!is_of_the_first_format(&world, place));
+        assert!(!is_of_the_last_release(&world, place));
     }
     for place in 0..3 {
         world.crash(place);
@@ -146,40 +145,26 @@ fn a_cluster_is_raised_under_load_and_its_groups_follow() {
     assert_eq!(rules(&world, leader, GROUP), Rules::NEWEST);
 }
 
-/// After the upgrade, machines may change. So a restart must not apply old entries that have no version: it would
-/// apply them with whatever the machine does by then.
+/// Its group 0 starts under the first rules, and each step is a moment at which all nodes lose their power.
 #[test]
-fn a_group_that_was_raised_never_begins_with_its_birth_again() {
-    let mut world = formed_by(Rules::FIRST, 3, 0);
-    mend(Mended::Everywhere);
-    let asked = KeyspaceCreate {
-        name: "strangers".to_owned(),
-        machine: "stranger".to_owned(),
-        options: postcard::to_allocvec(&Mistake::New).unwrap(),
-        ..keyspace(1)
-    };
-    operator(&mut world).admin(&mut world, &asked);
-    let leader = world.until("it is led", |world| leader_of(world, GROUP));
-    let mut client = Client::connect(&mut world, leader, 1);
-    let session = client.open(&mut world);
-    count(&mut world, &mut client, session, 1);
-    finalize(&mut world, &[]);
-    for place in 0..3 {
-        let mut operator = Client::operate(&mut world, place, 901);
-        world.until("nothing is behind", |world| {
-            let answer = operator.insist(world, &UpgradeRequest { raise: None });
-            (answer.groups_behind == 0).then_some(())
-        });
-    }
-    // From now on, the machine cannot start any more.
-    mend(Mended::Nowhere);
-    for place in 0..3 {
-        world.crash(place);
-    }
-    for place in 0..3 {
-        world.start(place);
-        let born = |world: &mut World| group(world, place, GROUP);
-        assert_eq!(world.until("it is there again", born).stopped, None);
+fn an_old_cluster_raises_itself_to_the_floor_before_it_serves() {
+    for steps in (0..120).step_by(7) {
+        let mut world = World::blank(3);
+        let genesis = world.genesis().with_rules(Rules::FIRST).encode();
+        for place in 0..3 {
+            let genesis = genesis.clone();
+            Client::operate(&mut world, place, 1_000).insist(&mut world, &Bootstrap { genesis });
+        }
+        world.steps(steps);
+        (0..3).for_each(|place| world.crash(place));
+        (0..3).for_each(|place| world.start(place));
+        let created = operator(&mut world).insist(&mut world, &keyspace(1));
+        assert_matches!(created, KeyspaceCreated::Created(_));
+        world.steps(100);
+        for (place, id) in (0..3).flat_map(|it| [(it, GroupId::SYSTEM), (it, GROUP)]) {
+            assert_eq!(rules(&world, place, id), Rules::FLOOR, "after {steps}");
+            assert!(is_of_the_last_release(&world, place));
+        }
     }
 }
 
@@ -188,7 +173,7 @@ fn a_group_that_was_raised_never_begins_with_its_birth_again() {
 #[test]
 fn no_node_writes_what_the_release_cannot_read_before_its_manifest_says_so() {
     const SLOW: Duration = Duration::from_millis(20);
-    let mut world = formed_by(Rules::FIRST, 3, 1);
+    let mut world = formed_by(Rules::FLOOR, 3, 1);
     for node in &world.nodes {
         let next = node.disk.operation_count();
         let plan = (next..next + 300).fold(FaultPlan::none(), |plan, at| {
@@ -213,7 +198,7 @@ fn no_node_writes_what_the_release_cannot_read_before_its_manifest_says_so() {
         }
         world.step();
         for (place, is_raised) in is_raised.iter_mut().enumerate() {
-            if is_of_the_first_format(&world, place) {
+            if is_of_the_last_release(&world, place) {
                 assert_eq!(written(&world, place), 0, "node {place} in step {step}");
             } else if !*is_raised {
                 *is_raised = written(&world, place) == settings.len();
@@ -230,14 +215,14 @@ fn no_node_writes_what_the_release_cannot_read_before_its_manifest_says_so() {
 /// the operator says so.
 #[test]
 fn a_node_that_is_away_is_named_and_may_be_passed_over() {
-    let mut world = formed_by(Rules::FIRST, 3, 1);
+    let mut world = formed_by(Rules::FLOOR, 3, 1);
     let leader = leader_of(&mut world, GroupId::SYSTEM).unwrap();
     let away = (leader + 1) % 3;
     world.crash(away);
     world.steps(20);
     let lacking = ask(&mut world, &[]).lacking;
     assert_eq!(lacking.len(), 1);
-    assert_eq!(rules(&world, leader, GroupId::SYSTEM), Rules::FIRST);
+    assert_eq!(rules(&world, leader, GroupId::SYSTEM), Rules::FLOOR);
     finalize(&mut world, &lacking);
     world.start(away);
     world.until("it follows", |world| {
@@ -245,7 +230,7 @@ fn a_node_that_is_away_is_named_and_may_be_passed_over() {
         (rules(world, away, GROUP) == Rules::NEWEST).then_some(())
     });
     assert!(
-        !is_of_the_first_format(&world, away),
+        !is_of_the_last_release(&world, away),
         "before the first new record"
     );
 }
@@ -282,51 +267,6 @@ fn a_keyspace_waits_for_the_newest_version_of_its_machine() {
     assert_matches!(told, Told::Refused(Refusal::BadRequest));
     assert_matches!(raise(&mut world, 2), Told::Done(_));
     assert_matches!(create(&mut world), KeyspaceCreated::Created(_));
-}
-
-#[test]
-fn a_kv_is_not_created_while_a_binary_without_it_may_be_put_back() {
-    use margay_wire::admin::{KeyspaceCreate, KeyspaceCreated, KeyspaceRefusal};
-    for (rules, is_refused) in [(Rules::EVENTS, true), (Rules::NEWEST, false)] {
-        let mut world = crate::client::formed_by(rules, 1, 0);
-        let asked = KeyspaceCreate {
-            machine: "kv".to_owned(),
-            machine_version: 3,
-            ..crate::client::keyspace(1)
-        };
-        let answer = Client::operate(&mut world, 0, 1).admin(&mut world, &asked);
-        assert_eq!(
-            answer == KeyspaceCreated::Refused(KeyspaceRefusal::UnknownMachine),
-            is_refused,
-            "{answer:?}"
-        );
-    }
-}
-
-#[test]
-fn a_version_that_the_last_release_lacks_is_neither_offered_nor_taken_before_finalize() {
-    for (rules, newest) in [(Rules::TRUST, 3), (Rules::GRACE, 4)] {
-        let mut world = formed_by(rules, 1, 0);
-        let mut operator = operator(&mut world);
-        let offers = operator
-            .insist(&mut world, &UpgradeRequest::default())
-            .machines;
-        assert_eq!(
-            offers.iter().find(|it| it.name == "kv").unwrap().newest,
-            newest
-        );
-        let asked = KeyspaceCreate {
-            machine: "kv".to_owned(),
-            machine_version: 4,
-            ..keyspace(1)
-        };
-        let answer = operator.insist(&mut world, &asked);
-        assert_eq!(
-            matches!(answer, KeyspaceCreated::Created(_)),
-            newest == 4,
-            "{answer:?}"
-        );
-    }
 }
 
 #[test]

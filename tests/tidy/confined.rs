@@ -193,6 +193,45 @@ fn confined_words_stay_where_they_belong() {
     demand_nothing(&findings);
 }
 
+/// The files that apply or read stored data, and so may name rules below `Rules::FLOOR`.
+const READERS_OF_OLD_DATA: &[&str] = &[
+    "src/command/verbs/bootstrap/mod.rs",
+    "src/engine/admin/",
+    "src/engine/shard/control/nodes/legacy_replacements.rs",
+    "src/engine/shard/control/nodes/mod.rs",
+    "src/engine/shard/replica/checkpoint/",
+    "src/engine/shard/replica/group/mod.rs",
+    "src/engine/shard/replica/skip.rs",
+    "src/engine/shard/stored/",
+    "src/engine/shard/turn/membership/census.rs",
+    "src/machine/",
+    "src/resources/",
+    "src/simulation/",
+    "src/wire/",
+    "tests/",
+];
+
+#[test]
+fn only_readers_of_old_data_name_old_rules() {
+    let old = "FIRST SLOTS HEALING EVENTS MEMBERS READERS KEEPING RESTORING ACCESS TRUST GRACE";
+    let mut findings = Vec::new();
+    for source in rust_files()
+        .iter()
+        .filter(|it| !it.is_in(READERS_OF_OLD_DATA))
+    {
+        for (line, code) in source.code_lines() {
+            if old
+                .split(' ')
+                .any(|it| code.contains(&format!("Rules::{it}")))
+            {
+                let rule = "live code names rules below the floor".to_owned();
+                findings.push(source.finding(line, rule, "assume `Rules::FLOOR`"));
+            }
+        }
+    }
+    demand_nothing(&findings);
+}
+
 #[test]
 fn every_confined_word_is_found_elsewhere_and_only_in_code() {
     for confined in &CONFINED {

@@ -41,7 +41,6 @@ impl Session<AnyMachine> {
     /// | --- | --- |
     /// | `AttemptTooLow` | the key is in use for another command, as the command hash in `key` shows |
     /// | `TooManySessions` | the group has no capacity for another key |
-    /// | `BadRequest` | the cluster runs an older version, or its upgrade is not finalized |
     /// | `DENIED` | the caller lacks the required role, or another principal (client identity) uses the key |
     pub async fn call_encoded_once(
         &self,

@@ -67,12 +67,10 @@ pub(crate) async fn fetch_cluster_id(queue: &impl RequestQueue) -> Result<Cluste
         .0)
 }
 
-/// Fetches the stamp of a group. Returns 0 if the group's servers are too old to report stamps.
+/// Fetches the stamp of a group.
 pub(crate) async fn fetch_stamp(queue: &impl RequestQueue, group: GroupId) -> Result<Stamp> {
-    match identify(queue, &[(group, Index::ZERO)]).await?.remove(0) {
-        Err(ClientError::Refused(Refusal::VersionRefused)) => Ok(Stamp::new(0)),
-        reply => Ok(identity_of(&reply?)?.stamp),
-    }
+    let reply = identify(queue, &[(group, Index::ZERO)]).await?.remove(0)?;
+    Ok(identity_of(&reply)?.stamp)
 }
 
 /// Asks each group for its `Identity`, and returns the replies in the order of `groups`.
@@ -188,11 +186,8 @@ pub(crate) async fn fetch_machine(
     let slots = slot_map.slots_of(name).ok_or_else(no_keyspace)?;
     let group = *keyspace.groups.first().ok_or_else(no_keyspace)?;
     let registered = keyspace.machine.clone();
-    let own = match identify(queue, &[(group, Index::ZERO)]).await?.remove(0) {
-        // The nodes are too old to report the machine's own name, so use the registered name.
-        Err(ClientError::Refused(Refusal::VersionRefused)) => Some(registered.clone()),
-        reply => identity_of(&reply?)?.machine.map(str::to_owned),
-    };
+    let reply = identify(queue, &[(group, Index::ZERO)]).await?.remove(0)?;
+    let own = identity_of(&reply)?.machine.map(str::to_owned);
     Ok((slots, MachineNames { registered, own }))
 }
 

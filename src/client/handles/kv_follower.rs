@@ -255,14 +255,9 @@ impl Listener {
     {
         let timeout = until_suspension(self.session.confirmed_ns(), self.session.timeout());
         let session = self.session.within(timeout);
-        // The store may have users with access rights, so wrap the query in `As` to ask as the store's owner. Older
-        // nodes reject `As`. They have no users either, so the plain query gives the same answer.
-        match awaitable(session.ask(&As(Caller::Owner, *query), level)).await {
-            Err(ClientError::Refused(Refusal::BadOperation)) => {
-                awaitable(session.ask(query, level)).await
-            }
-            answer => answer.map(|it| Answered::new(it.into_reply())),
-        }
+        // The store may have users with access rights, so wrap the query in `As` to ask as the store's owner.
+        let answer = awaitable(session.ask(&As(Caller::Owner, *query), level)).await?;
+        Ok(Answered::new(answer.into_reply()))
     }
 
     /// Converts `pair` into a `Change`. A page has only the beginning of a long value, so this fetches the rest. A pair

@@ -113,8 +113,8 @@ impl<M: Machine> Session<M> {
     ///
     /// If no entry is applied, the query is answered anyway after 0.1 to 0.2 seconds.
     ///
-    /// The query does not wait at all if the node runs an older version, or if the handle has a bound on staleness. To
-    /// avoid a busy loop in these cases, sleep whenever an answer arrives quickly and its index has not advanced.
+    /// The query does not wait at all if the handle has a bound on staleness. To
+    /// avoid a busy loop then, sleep whenever an answer arrives quickly and its index has not advanced.
     #[must_use]
     pub fn after(&self, index: Index) -> Self {
         self.with_client(

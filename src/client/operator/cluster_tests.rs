@@ -44,7 +44,7 @@ fn a_blank_node_does_not_speak_for_the_cluster() {
         Ok(KeyspaceCreated::Existed(keyspace()))
     );
     let refused = create(&[blank], TIMEOUT).expect_err("there is no cluster");
-    assert_eq!(refused.refusal(), Some(&Refusal::NotFormed));
+    assert_eq!(refused.refusal(), Some(&margay_wire::Refusal::NotFormed));
 }
 
 /// The next leader is elected a moment later. Until then the node keeps answering that it does not lead.

@@ -76,7 +76,7 @@ impl Link {
                         stream,
                         deadline,
                         effect: Effect::Reads,
-                        newest_rules: Rules::FIRST,
+                        newest_rules: Rules::FLOOR,
                         has_checksums: false,
                     };
                     link.exchange_hellos(shard)?;
@@ -173,7 +173,7 @@ impl Link {
                 false => self.not_margay(error),
             }
         })?;
-        self.has_checksums = !self.stream.is_secure() && Checksums::are_known_by(&hello);
+        self.has_checksums = !self.stream.is_secure();
         if let Some(code @ Code::TlsRequired) = hello.refusal {
             return Err(self.connection_error(&io::Error::other(code.text())));
         }

@@ -39,7 +39,6 @@ pub use socket::Socket;
 
 use link::Link;
 use margay_types::{GroupId, Rules};
-use margay_wire::Refusal;
 use margay_wire::admin::{
     Bootstrap, BootstrapAnswer, Chain, ChainRequest, KeyspaceCreate, KeyspaceCreateSpread,
     KeyspaceCreated, KeyspaceDelete, KeyspaceDeleted, KeyspaceList, KeyspaceListRequest, Map,
@@ -124,7 +123,6 @@ pub fn keyspace_list(
 ///
 /// * The cluster has already set a version for the machine's groups.
 /// * A node does not report its versions of the machine.
-/// * The cluster still runs under the first cluster version, `Rules::FIRST`.
 ///
 /// Requesting version 1 leaves the choice to the cluster.
 ///
@@ -140,7 +138,7 @@ pub fn try_version_of_all(
     for address in locate(endpoints, &map.nodes, deadline).values() {
         let response = ask(address, &UpgradeRequest::default(), deadline)?;
         let offer = response.machines.iter().find(|it| it.name == machine);
-        match offer.filter(|it| it.in_force.is_none() && response.rules_in_force != Rules::FIRST) {
+        match offer.filter(|it| it.in_force.is_none()) {
             Some(offer) => versions.push(offer.newest),
             None => return Ok(1),
         }
@@ -163,8 +161,6 @@ pub fn keyspace_create(
 /// Asks the leader of the cluster's metadata group to create a keyspace whose keys are spread over its groups. Each key
 /// belongs to a *slot*, and the slots are divided evenly among the groups.
 ///
-/// If the servers are too old for this request, the answer is `RulesNeeded`, with the required cluster version.
-///
 /// # Errors
 /// Returns `OutcomeUnknown` if the request was sent but not answered. A retry does not create a second keyspace.
 pub fn keyspace_create_spread(
@@ -176,11 +172,7 @@ pub fn keyspace_create_spread(
         request: request.clone(),
         spread: Spread::Even,
     };
-    let created = ask_cluster(endpoints, &request, Deadline::after(timeout));
-    if is_not_understood(&created) {
-        return Ok(SpreadCreated::RulesNeeded(Rules::SLOTS));
-    }
-    created
+    ask_cluster(endpoints, &request, Deadline::after(timeout))
 }
 
 /// Asks the leader of the cluster's metadata group to delete a keyspace, with its groups and all their data. The
@@ -188,8 +180,6 @@ pub fn keyspace_create_spread(
 /// reports that index.
 ///
 /// Seal its groups first (see [`GroupSeal`](margay_wire::admin::GroupSeal)), as `margay keyspace delete` does.
-///
-/// If the servers are too old for this request, the answer is `RulesNeeded`, with the required cluster version.
 ///
 /// # Errors
 /// Returns `OutcomeUnknown` if the request was sent but not answered. A retry does not delete a later keyspace with the
@@ -199,32 +189,16 @@ pub fn keyspace_delete(
     request: &KeyspaceDelete,
     timeout: Duration,
 ) -> Result<KeyspaceDeleted, OperatorError> {
-    let deleted = ask_cluster(endpoints, request, Deadline::after(timeout));
-    if is_not_understood(&deleted) {
-        return Ok(KeyspaceDeleted::RulesNeeded(Rules::HEALING));
-    }
-    deleted
+    ask_cluster(endpoints, request, Deadline::after(timeout))
 }
 
 /// Fetches the cluster map together with the slots of its keyspaces. Each key belongs to a slot, and each slot to a
-/// group. If the servers are too old to know slots, the result is built from the plain cluster map.
+/// group.
 ///
 /// # Errors
 /// Fails if no node returns the map; see [`OperatorError`]. Nothing is changed.
 pub fn slot_map(endpoints: &[String], timeout: Duration) -> Result<SlotMap, OperatorError> {
-    let deadline = Deadline::after(timeout);
-    let response = ask_cluster(endpoints, &SlotMapRequest::All, deadline);
-    if is_not_understood(&response) {
-        return ask_cluster(endpoints, &MapRequest, deadline).map(SlotMap::from);
-    }
-    response
-}
-
-/// Returns whether a request failed with the refusal `BadRequest`. A request gets that refusal if the server is too old
-/// to know it.
-fn is_not_understood<T>(response: &Result<T, OperatorError>) -> bool {
-    let refusal = response.as_ref().err().and_then(OperatorError::refusal);
-    refusal == Some(&Refusal::BadRequest)
+    ask_cluster(endpoints, &SlotMapRequest::All, Deadline::after(timeout))
 }
 
 #[cfg(test)]

@@ -47,7 +47,7 @@ pub trait Question: Request {
     /// The cluster version that a server must support to be sent this type of request. An older server could close the
     /// connection. So the client does not send the request to such a server, and reports the refusal `BadRequest`
     /// instead.
-    const SINCE: Rules = Rules::FIRST;
+    const SINCE: Rules = Rules::FLOOR;
 
     /// Returns whether this particular request may change the cluster. For some types that depends on the value: a dry
     /// run, for example, only reads.
@@ -90,68 +90,68 @@ macro_rules! questions {
 // * `if CONDITION`: a request changes something if the condition holds, and otherwise only reads.
 // * `while not ready if CONDITION`: the condition is the result of `acts_while_not_ready`.
 questions! {
-    AccessListRequest: ACCESS, Reads;
-    AuditRequest: ACCESS, Reads;
-    BackupTimesRequest: TRUST, Reads;
-    CallersRequest: TRUST, Reads;
-    BackgroundRequest: TRUST, Reads;
-    LoadRequest: TRUST, Reads;
-    ChainRequest: FIRST, Reads;
-    ChangeListRequest: MEMBERS, Reads;
-    DiagnosisRequest: TRUST, Reads;
-    IoRequest: TRUST, Reads;
-    KeptRequest: KEEPING, Reads;
-    KeyspaceDetailsRequest: FIRST, Reads;
-    KeyspaceListRequest: FIRST, Reads;
-    KnownNodesRequest: MEMBERS, Reads;
-    LogsRequest: KEEPING, Reads;
-    MapRequest: FIRST, Reads;
-    NodeInfoRequest: FIRST, Reads;
-    QuorumsRequest: TRUST, Reads;
-    SecurityRequest: ACCESS, Reads;
-    SessionListRequest: RESTORING, Reads;
-    SlotMapRequest: FIRST, Reads;
-    StatusRequest: FIRST, Reads;
-    TimingRequest: READERS, Reads;
-    ServiceStateRequest: TRUST, Reads;
-    ServicesRequest: TRUST, Reads;
-    TuningRequest: TRUST, Reads;
-    TypesRequest: TRUST, Reads;
-    UsageRequest: TRUST, Reads;
+    AccessListRequest: FLOOR, Reads;
+    AuditRequest: FLOOR, Reads;
+    BackupTimesRequest: FLOOR, Reads;
+    CallersRequest: FLOOR, Reads;
+    BackgroundRequest: FLOOR, Reads;
+    LoadRequest: FLOOR, Reads;
+    ChainRequest: FLOOR, Reads;
+    ChangeListRequest: FLOOR, Reads;
+    DiagnosisRequest: FLOOR, Reads;
+    IoRequest: FLOOR, Reads;
+    KeptRequest: FLOOR, Reads;
+    KeyspaceDetailsRequest: FLOOR, Reads;
+    KeyspaceListRequest: FLOOR, Reads;
+    KnownNodesRequest: FLOOR, Reads;
+    LogsRequest: FLOOR, Reads;
+    MapRequest: FLOOR, Reads;
+    NodeInfoRequest: FLOOR, Reads;
+    QuorumsRequest: FLOOR, Reads;
+    SecurityRequest: FLOOR, Reads;
+    SessionListRequest: FLOOR, Reads;
+    SlotMapRequest: FLOOR, Reads;
+    StatusRequest: FLOOR, Reads;
+    TimingRequest: FLOOR, Reads;
+    ServiceStateRequest: FLOOR, Reads;
+    ServicesRequest: FLOOR, Reads;
+    TuningRequest: FLOOR, Reads;
+    TypesRequest: FLOOR, Reads;
+    UsageRequest: FLOOR, Reads;
 
     // The next three requests belong to a backup or a bootstrap. Their effects, such as a pinned checkpoint or a pause
     // of writes, end by themselves, so the requests count as reads.
-    BackupStep: RESTORING, Reads;
-    Claim: FIRST, Reads;
-    HoldStep: TRUST, Reads;
+    BackupStep: FLOOR, Reads;
+    Claim: FLOOR, Reads;
+    HoldStep: FLOOR, Reads;
 
-    AccessChange: ACCESS, Changes;
-    AddressesSet: MEMBERS, Changes;
-    BackupFinished: TRUST, Changes;
-    Bootstrap: FIRST, Changes;
-    ChangeRequest: MEMBERS, Changes, while not ready if |it| it.intent == Intent::Begin;
-    GroupAcknowledge: MEMBERS, Changes;
+    AccessChange: FLOOR, Changes;
+    AddressesSet: FLOOR, Changes;
+    BackupFinished: FLOOR, Changes;
+    Bootstrap: FLOOR, Changes;
+    ChangeRequest: FLOOR, Changes, while not ready if |it| it.intent == Intent::Begin;
+    GroupAcknowledge: FLOOR, Changes;
     GroupSeal: SEALING, Changes;
-    GroupSkip: EVENTS, Changes if |it| it.intent == Intent::Begin;
-    GroupTransfer: MEMBERS, Changes;
-    GroupsCountOn: MEMBERS, Changes;
-    KeyspaceCreate: FIRST, Changes;
-    KeyspaceCreateSpread: FIRST, Changes;
-    KeyspaceDelete: HEALING, Changes;
-    KeyspaceRestore: RESTORING, Changes;
-    MovesConfirm: TRUST, Changes;
-    NodeChangeRequest: MEMBERS, Changes;
-    NodeReplace: HEALING, Changes;
-    OptionsRequest: TRUST, Changes if |it| it.change.as_ref().is_some_and(|it| !it.is_plan);
-    RecoveryPromise: MEMBERS, Changes if |it| it.0.ballot != Ballot::default();
-    RecoveryRestart: MEMBERS, Changes;
-    RecoveryStep: MEMBERS, Changes if |it| !is_read_only(it.action);
-    ReplicaRecover: HEALING, Changes if |it| it.step != RecoverStep::Look;
-    ReplicaReplace: HEALING, Changes if |it| it.intent == Intent::Begin;
-    RestoreStep: RESTORING, Changes if |it| !matches!(it.action, RestoreAction::Look);
-    SessionExpire: RESTORING, Changes;
-    SettingsRequest: MEMBERS, Changes, while not ready if |it| it.put.is_some();
-    UpgradeRequest: FIRST, Changes if |it| it.raise.is_some();
+    GroupSkip: FLOOR, Changes if |it| it.intent == Intent::Begin;
+    GroupTransfer: FLOOR, Changes;
+    GroupsCountOn: FLOOR, Changes;
+    KeyspaceCreate: FLOOR, Changes;
+    KeyspaceCreateSpread: FLOOR, Changes;
+    KeyspaceDelete: FLOOR, Changes;
+    KeyspaceRestore: FLOOR, Changes;
+    MovesConfirm: FLOOR, Changes;
+    NodeChangeRequest: FLOOR, Changes;
+    NodeReplace: FLOOR, Changes;
+    OptionsRequest: FLOOR, Changes if |it| it.change.as_ref().is_some_and(|it| !it.is_plan);
+    RecoveryPromise: FLOOR, Changes if |it| it.0.ballot != Ballot::default();
+    RecoveryRestart: FLOOR, Changes;
+    RecoveryStep: FLOOR, Changes if |it| !is_read_only(it.action);
+    ReplicaRecover: FLOOR, Changes if |it| it.step != RecoverStep::Look;
+    ReplicaReplace: FLOOR, Changes if |it| it.intent == Intent::Begin;
+    RestoreStep: FLOOR, Changes if |it| !matches!(it.action, RestoreAction::Look);
+    SessionExpire: FLOOR, Changes;
+    SettingsRequest: FLOOR, Changes, while not ready if |it| it.put.is_some();
+    UpgradeRequest: FLOOR, Changes if |it| it.raise.is_some();
 }
 
 /// Returns whether a step of a recovery only inspects the state, which the step `Look` does.

@@ -25,7 +25,7 @@ use crate::protocol::events::StreamState;
 use crate::protocol::state::link::{Link, Target};
 use crate::protocol::state::sequencer::AbandonedOutcome;
 use crate::protocol::state::session::{Binding, CloseStage};
-use margay_types::{GroupId, Index, NodeId, Rules, SequenceNumber, ShardId, Term};
+use margay_types::{GroupId, Index, NodeId, SequenceNumber, ShardId, Term};
 use margay_wire::Refusal;
 use margay_wire::client::{Attach, Attached, Close, Command};
 
@@ -85,16 +85,9 @@ impl Protocol {
     }
 
     fn send_bind_request(&mut self, key: SessionKey, connection: ConnectionId) {
-        // `Rules::TRUST` is the protocol version that idempotency keys require.
-        let supports_keyed = self.supports(connection, Rules::TRUST);
         let Some(session) = self.sessions.get_mut(key) else {
             return;
         };
-        if session.is_keyed() && !supports_keyed {
-            // This session serves an idempotency key, which needs a newer node. An older node would replace the session
-            // if a different command arrived with the same key.
-            return self.end_session(key, Refusal::BadRequest);
-        }
         session.begin_epoch();
         session.binding = Binding::Requested(connection);
         let number =

@@ -36,7 +36,7 @@ use crate::protocol::state::read_binding::ReadReplica;
 use crate::protocol::state::sequencer::FinalOutcome;
 use crate::protocol::state::session::{Binding, Session};
 use margay_types::mutant::{self, Mutant};
-use margay_types::{Index, NodeId, Rules, SequenceNumber};
+use margay_types::{Index, NodeId, SequenceNumber};
 use margay_wire::client::{self, Answer, Attachment, Listen, Receipt, Response};
 use margay_wire::{Frame, Refusal, WireError};
 
@@ -90,8 +90,7 @@ impl Protocol {
             // The leader needs a `Receipt` instead of a plain `Listen` in two cases. Either a read replica sends the
             // events, or events were lost because the session fell too far behind. A new leader learns of such a loss
             // only from the client.
-            let has_loss = lost > Index::ZERO && self.supports(connection, Rules::READERS);
-            let leader_if_loss = || self.node_of(connection).filter(|_| has_loss);
+            let leader_if_loss = || self.node_of(connection).filter(|_| lost > Index::ZERO);
             let node = reader.map(|it| it.node).or_else(leader_if_loss);
             self.write_one_way(connection, |out| match node {
                 Some(node) => Receipt::new(listen, lost, node).write(out, number),
@@ -119,11 +118,9 @@ impl Protocol {
         }
     }
 
-    /// Writes a frame that normally gets no response, so no response timeout is started. Writes nothing if the server
-    /// is too old to support events.
+    /// Writes a frame that normally gets no response, so no response timeout is started.
     fn write_one_way(&mut self, connection: ConnectionId, write: impl FnOnce(&mut Vec<u8>)) {
-        let link = self.link_mut(connection);
-        let Some(link) = link.filter(|link| link.protocol >= Rules::EVENTS.number()) else {
+        let Some(link) = self.link_mut(connection).filter(|link| link.protocol > 0) else {
             return;
         };
         let before_bytes = link.out.len();

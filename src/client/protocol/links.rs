@@ -21,7 +21,7 @@ use crate::protocol::ConnectionId;
 use crate::protocol::SessionKey;
 use crate::protocol::state::link::{AddressKind, Link, LinkState, Target};
 use crate::protocol::state::session::Binding;
-use margay_types::{ClusterId, Incarnation, NodeId, Rules, ShardId};
+use margay_types::{ClusterId, Incarnation, NodeId, ShardId};
 use margay_wire::hello::{HELLO_BYTES, Hello, HelloKind};
 use margay_wire::{Frame, FrameKind, Refusal};
 
@@ -360,12 +360,6 @@ impl Protocol {
                 self.leave_reader(key);
             }
         }
-    }
-
-    /// Returns whether the protocol version of this connection is at least the version `rules`.
-    pub(super) fn supports(&self, connection: ConnectionId, rules: Rules) -> bool {
-        let link = self.link(connection);
-        link.is_some_and(|link| link.protocol >= rules.number())
     }
 
     /// Rebinds sessions that were waiting for a link that has failed or was reset.

@@ -22,7 +22,7 @@ use crate::protocol::state::query::QueryKind;
 use crate::protocol::state::session::Binding;
 use crate::strategy::ReadAt;
 use margay_types::mutant::{self, Mutant};
-use margay_types::{GroupId, Index, NodeId, Rules, SequenceNumber};
+use margay_types::{GroupId, Index, NodeId, SequenceNumber};
 use margay_wire::Refusal;
 use margay_wire::client::{
     Attachment, Identify, LaterQuery, LooseCommand, Query, QueryLevel, RecentQuery,
@@ -110,28 +110,11 @@ impl Protocol {
         attachment: Attachment,
         seen: Index,
     ) {
-        let has_readers = self.supports(connection, Rules::READERS);
-        let has_later_queries = self.supports(connection, Rules::TRUST);
-        let has_events = has_readers || self.supports(connection, Rules::EVENTS);
         let Some(query) = self.queries.get_mut(key) else {
             return;
         };
         let (kind, group, session) = (query.kind, query.group, query.session);
-        // An older server would close the connection on a frame that it does not know. So a request that the server
-        // does not support is either refused here (`level` is `None`), or sent as an ordinary query.
-        let level = match kind {
-            QueryKind::Loose if !has_events => None,
-            QueryKind::Identify(_) if !has_readers => None,
-            QueryKind::Recent(_) if !has_readers => Some(QueryLevel::Linearizable),
-            QueryKind::Query
-            | QueryKind::Recent(_)
-            | QueryKind::Later(_)
-            | QueryKind::Loose
-            | QueryKind::Identify(_) => Some(query.level),
-        };
-        let Some(level) = level else {
-            return self.finish_query_refused(key, Refusal::VersionRefused);
-        };
+        let level = query.level;
         query.sent_on = Some(connection);
         let payload = core::mem::take(&mut query.payload);
         let (operation, after_command) = (query.operation, query.after_command);
@@ -147,15 +130,9 @@ impl Protocol {
         };
         let number = RequestNumber::of_query(key.slot, key.generation).pack();
         self.write(connection, |out| match kind {
-            QueryKind::Recent(age_ms) if has_readers => {
-                RecentQuery::new(request, age_ms).write(out, number)
-            }
-            QueryKind::Later(index) if has_later_queries => {
-                LaterQuery::new(request, index).write(out, number)
-            }
-            QueryKind::Query | QueryKind::Recent(_) | QueryKind::Later(_) => {
-                request.write(out, number)
-            }
+            QueryKind::Recent(age_ms) => RecentQuery::new(request, age_ms).write(out, number),
+            QueryKind::Later(index) => LaterQuery::new(request, index).write(out, number),
+            QueryKind::Query => request.write(out, number),
             QueryKind::Loose => LooseCommand {
                 group,
                 payload: &payload,

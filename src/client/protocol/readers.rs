@@ -4,8 +4,6 @@
 //! The session stays bound to the leader as well, for its commands. The session leaves a read replica that refuses its
 //! requests, stays silent, or falls behind with events. While the session has no read replica, the leader serves it. So
 //! a follower that is gone delays calls only until the client notices that.
-//!
-//! `Rules::READERS` is the first protocol version that supports read replicas.
 
 use super::Protocol;
 use super::request_number::{RequestKind, RequestNumber, SEQUENCE_MASK};
@@ -14,7 +12,7 @@ use crate::protocol::state::read_binding::{ReadBinding, ReadReplica, Stage};
 use crate::protocol::state::session::{Binding, CloseStage};
 use crate::protocol::state::timer::Timer;
 use crate::strategy::ReadAt;
-use margay_types::{GroupId, NodeId, Rules, SequenceNumber};
+use margay_types::{GroupId, NodeId, SequenceNumber};
 use margay_wire::client::{self, Answer, Response};
 use margay_wire::{Code, WireError};
 
@@ -66,7 +64,7 @@ impl Protocol {
         };
         reading.holds_until_ns = reading.holds_until_ns.min(now_ns + HOLD_NS);
         if let Some(reader) = reading.connection()
-            && (self.node_of(reader) == node || !self.supports(leader, Rules::READERS))
+            && self.node_of(reader) == node
         {
             self.leave_reader(key);
         }
@@ -135,17 +133,12 @@ impl Protocol {
             avoided.map(|(node, _)| node),
             leader_node.filter(|_| read_at == ReadAt::Follower),
         ];
-        let choice = match self.supports(leader, Rules::READERS) {
-            true => self.choose_replica(read_at, group, key.slot, rotation, excluded),
-            false => ReplicaChoice::None,
-        };
-        if matches!(choice, ReplicaChoice::None) && self.supports(leader, Rules::READERS) {
+        let choice = self.choose_replica(read_at, group, key.slot, rotation, excluded);
+        if matches!(choice, ReplicaChoice::None) {
             self.refresh_map_if_old();
         }
         match choice {
-            ReplicaChoice::Node(node, connection)
-                if Some(node) != leader_node && self.supports(connection, Rules::READERS) =>
-            {
+            ReplicaChoice::Node(node, connection) if Some(node) != leader_node => {
                 self.attach_to_reader(key, connection);
             }
             ReplicaChoice::Dialing => self.seek_reader_later(key),

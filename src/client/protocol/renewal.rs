@@ -17,8 +17,8 @@ use crate::protocol::state::renewals::suspension_ns;
 use crate::protocol::state::session::{Binding, CloseStage};
 use crate::protocol::state::timer::Timer;
 use crate::strategy::Renewal;
-use margay_types::{Rules, SequenceNumber};
-use margay_wire::client::{self, Answer, Open, Renew, Response};
+use margay_types::SequenceNumber;
+use margay_wire::client::{Answer, Renew, Response};
 use margay_wire::{Code, Refusal, WireError};
 
 impl Protocol {
@@ -87,14 +87,7 @@ impl Protocol {
         let renewal_number = SequenceNumber::new(renewals.on_sent(self.now_ns, SEQUENCE_MASK));
         let number =
             RequestNumber::of_session(key, session, RequestKind::KeepAlive, renewal_number).pack();
-        // A server older than `Rules::READERS` does not know `Renew`. Repeating the open request confirms the session
-        // too, but costs a log entry each time.
-        let (open_request, overflow) = (session.open_request(), session.overflow);
-        let supports_renew = self.supports(connection, Rules::READERS);
-        self.write(connection, |out| match supports_renew {
-            true => renew.write(out, number),
-            false => Open::write_with_overflow(&open_request, out, number, overflow),
-        });
+        self.write(connection, |out| renew.write(out, number));
     }
 
     pub(super) fn on_renewal_answer(
@@ -106,23 +99,9 @@ impl Protocol {
         let Some(key) = self.session_of(number) else {
             return Ok(());
         };
-        let output = match response.answer {
-            Answer::Done(output) => output,
-            Answer::Refused(refusal) => {
-                self.on_renewal_refused(key, connection, number, refusal);
-                return Ok(());
-            }
-        };
-        if !self.supports(connection, Rules::READERS) {
-            let opened = client::attached(output)?;
-            let expected = self.sessions.get(key).and_then(|it| it.identity);
-            let expected = expected.map(|it| (it.session, it.incarnation));
-            if expected != Some((opened.session, opened.incarnation)) {
-                // The group had forgotten the session, so the repeated open request created a new one. The new session
-                // will expire, because it gets no keep-alives.
-                self.end_session(key, Refusal::UnknownSession);
-                return Ok(());
-            }
+        if let Answer::Refused(refusal) = response.answer {
+            self.on_renewal_refused(key, connection, number, refusal);
+            return Ok(());
         }
         if let Some(due_ns) = self.suspension_ns(key) {
             self.timers.remove(&(due_ns, Timer::Suspension(key)));

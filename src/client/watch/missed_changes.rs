@@ -2,21 +2,13 @@
 //! and grows with the log index.
 //!
 //! A map keeps no old values, so the result consists of the deletions and the latest value of each changed key.
-//!
-//! Nodes with an older binary reject two of the queries. The code then falls back to older queries:
-//!
-//! * `DeletedAfter` replaces `DeletionsAfter`. It cannot report the deletion of a very long key.
-//! * `List` replaces `ChangedAfter`. It also transfers the values that have not changed.
 
 use super::group_access::GroupAccess;
 use super::options::WatchOptions;
 use super::update::Update;
 use crate::error::ClientError;
-use margay_resources::map::{ChangedAfter, DeletedAfter, DeletionsAfter, Get, List, Listed, Reach};
-use margay_wire::Refusal;
+use margay_resources::map::{ChangedAfter, DeletedAfter, DeletionsAfter, Get, Listed, Reach};
 use std::collections::BTreeMap;
-
-const UNKNOWN_QUERY: ClientError = ClientError::Refused(Refusal::BadOperation);
 
 /// The changes to the watched keys after the version `since`.
 #[derive(Debug)]
@@ -79,18 +71,7 @@ impl MissedChanges {
     ) -> Result<bool, ClientError> {
         let (keys, version) = (options.keys(), self.since);
         let query = DeletedAfter { keys, version };
-        let answer = A::ask(session, &DeletionsAfter(query), options.level).await;
-        if answer.as_ref().err() == Some(&UNKNOWN_QUERY) {
-            let answer = A::ask(session, &query, options.level).await?;
-            let deleted = answer.value()?;
-            for &(version, key) in deleted.iter().flatten() {
-                let key = key.to_vec();
-                self.updates
-                    .insert(version, Update::Deleted { key, version });
-            }
-            return Ok(deleted.is_some());
-        }
-        let answer = answer?;
+        let answer = A::ask(session, &DeletionsAfter(query), options.level).await?;
         let deletions = answer.value()?;
         for deletion in deletions.iter().flatten() {
             let (key, version) = (deletion.key.to_vec(), deletion.version);
@@ -140,28 +121,10 @@ impl MissedChanges {
                 },
                 options.level,
             )
-            .await;
-            if answer.as_ref().err() == Some(&UNKNOWN_QUERY) {
-                let list = List {
-                    prefix,
-                    after,
-                    keys_max: u32::MAX,
-                    value_bytes_max: u32::MAX,
-                };
-                let answer = A::ask(session, &list, options.level).await?;
-                let page = answer.value()?;
-                self.add_page(&page.entries, answer.index().number());
-                next_after = page
-                    .entries
-                    .last()
-                    .filter(|_| page.has_more)
-                    .map(|it| it.key.to_vec());
-            } else {
-                let answer = answer?;
-                let page = answer.value()?;
-                self.add_page(&page.entries, answer.index().number());
-                next_after = page.next_after().map(<[u8]>::to_vec);
-            }
+            .await?;
+            let page = answer.value()?;
+            self.add_page(&page.entries, answer.index().number());
+            next_after = page.next_after().map(<[u8]>::to_vec);
             if next_after.is_none() {
                 return Ok(());
             }

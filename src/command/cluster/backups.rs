@@ -7,7 +7,7 @@ use margay_client::operator::{Deadline, ask};
 use margay_wire::admin::backup_times::{BackupTimesRequest, LastBackup};
 
 /// Returns the last backup of each keyspace, as reported by the first node that answers. The list is empty if the
-/// request fails on every node, for example because their version is too old for it.
+/// request fails on every node.
 ///
 /// Each node gets half of the remaining time, so that a silent node leaves time for the next.
 pub(crate) fn last_backups(snapshot: &ClusterSnapshot, deadline: Deadline) -> Vec<LastBackup> {

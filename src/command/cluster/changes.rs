@@ -14,7 +14,6 @@
 use super::capacity_needs::CapacityNeeds;
 use super::cluster_choice::with_fallback_nodes;
 use super::handle::Cluster;
-use super::leader_error::LeaderError;
 use super::map::read_map;
 use super::named_node::node_name;
 use super::operator_failure::endpoint_failure;
@@ -24,7 +23,6 @@ use clap::Args;
 use margay_client::operator::{Deadline, Question};
 use margay_engine::codes::{Code, Exit, Failure};
 use margay_types::NodeId;
-use margay_wire::Refusal;
 use margay_wire::admin::{
     Cause, Change, ChangeListRequest, ChangeRefusal, ChangeRequest, Intent, Map, Members, Move,
     Obstacle, Order,
@@ -59,23 +57,20 @@ pub(crate) struct ChangeOptions {
 /// `Ok(Err(refusal))`.
 ///
 /// # Errors
-/// Fails if the request itself fails, for example because the leader does not answer in time or is too old to know it.
+/// Fails if the request itself fails, for example because the leader does not answer in time.
 pub(crate) fn ask<T, Q: Question<Answer = Result<T, ChangeRefusal>>>(
     globals: &Globals,
     question: &Q,
 ) -> Result<Q::Answer, Failure> {
-    Cluster::of(globals).try_ask(question).map_err(|error| {
-        if error.refusal() == Some(&Refusal::BadRequest) {
-            return LeaderError::NotUnderstood.into();
-        }
-        endpoint_failure(error)
-    })
+    Cluster::of(globals)
+        .try_ask(question)
+        .map_err(endpoint_failure)
 }
 
 /// Returns the changes that are in progress.
 ///
 /// # Errors
-/// Fails if the cluster does not answer, or if the version in force is too old to support changes.
+/// Fails if the cluster does not answer.
 pub(crate) fn list(globals: &Globals) -> Result<Vec<Change>, Failure> {
     ask(globals, &ChangeListRequest::default())?.map_err(|refusal| change_failure(&refusal, None))
 }

@@ -19,7 +19,7 @@ pub(super) type HistoryConflict = (Code, String);
 /// Returns the history of the node at `address`, or `None` if the node does not report one or belongs to another
 /// cluster.
 pub(super) fn history_at(address: &str, cluster: ClusterId, deadline: Deadline) -> Option<History> {
-    let reply = fetch_table(address, deadline).ok()??;
+    let reply = fetch_table(address, deadline).ok()?;
     (reply.cluster == cluster).then_some(reply.table.revision.history)
 }
 

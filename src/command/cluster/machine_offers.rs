@@ -8,7 +8,6 @@
 //! The cluster as a whole has a version in force too. This is separate from the machines' versions, and is called the
 //! *rules*.
 
-use super::logs::logs_of;
 use super::named_node::node_names;
 use super::parallel::in_parallel;
 use margay_client::operator::{Deadline, ask, locate};
@@ -51,14 +50,11 @@ impl<'a> MachineOffers<'a> {
     ///
     /// * The machine already has a version in force.
     /// * An answering node lacks the machine.
-    /// * The cluster still runs under `Rules::FIRST`.
     /// * No majority of the nodes answers.
     /// * A node does not answer while an upgrade is in progress. That node may still run the old binary.
     pub(crate) fn default_version(&self, machine: &str) -> u32 {
-        let allows_choice = |report: &Upgrade| {
-            let is_unused = offer(report, machine).is_some_and(|it| it.in_force.is_none());
-            is_unused && report.rules_in_force != Rules::FIRST
-        };
+        let allows_choice =
+            |report: &Upgrade| offer(report, machine).is_some_and(|it| it.in_force.is_none());
         let is_upgraded = |report: &Upgrade| report.rules_in_force == report.rules_newest;
         let is_majority = self.reports.len() > self.map.nodes.len() / 2;
         let are_offers_known =
@@ -87,30 +83,6 @@ impl<'a> MachineOffers<'a> {
             )),
             Some(_) | None => None,
         }
-    }
-
-    /// Returns whether the rules in force are too old for this machine. A machine that keeps part of its state in log
-    /// entries, such as the built-in `kv`, needs `Rules::KEEPING` or later.
-    pub(crate) fn needs_newer_rules(&self, machine: &str, endpoints: &[String]) -> bool {
-        if self
-            .reports
-            .iter()
-            .any(|it| it.rules_in_force >= Rules::KEEPING)
-        {
-            return false;
-        }
-        if machine == "kv" {
-            return true;
-        }
-        let addresses = locate(endpoints, &self.map.nodes, Deadline::after(ASK_TIMEOUT_MIN));
-        let nodes = self
-            .reports
-            .iter()
-            .map(|it| (it.node, addresses[&it.node].as_str()));
-        let logs = logs_of(nodes, Deadline::after(ASK_TIMEOUT_MIN));
-        logs.values()
-            .flat_map(|it| &it.keeping_machines)
-            .any(|it| it == machine)
     }
 
     /// Returns the answering nodes that lack the machine, or do not support all its versions from `oldest` to `newest`.
@@ -193,7 +165,7 @@ mod tests {
     #[test]
     fn the_first_keyspace_gets_the_newest_version_that_all_have() {
         let map = three_nodes();
-        let all = offers(&map, &[4, 3, 4], Rules::HEALING);
+        let all = offers(&map, &[4, 3, 4], Rules::FLOOR);
         assert_eq!(
             (all.default_version("map"), all.version_note("map", 3)),
             (3, None)
@@ -217,7 +189,7 @@ mod tests {
     fn the_cluster_chooses_during_an_upgrade_or_without_a_majority() {
         let map = three_nodes();
         for (newest, rules) in [
-            (&[4, 4][..], Rules::HEALING),
+            (&[4, 4][..], Rules::FLOOR),
             (&[4], Rules::NEWEST),
             (&[], Rules::NEWEST),
         ] {

@@ -84,7 +84,7 @@ pub(crate) use polling::{attempts, retry};
 pub(crate) use reason::{Reason, reasons, rows};
 pub(crate) use replica_replacement::{ReplaceTarget, ReplaceTimeouts};
 pub(crate) use restores::{LeaderlessGroups, groups_being_restored};
-pub(crate) use security::{SecurityOverview, access_failure, follow_roles};
+pub(crate) use security::{SecurityOverview, follow_roles};
 pub(crate) use snapshot::ClusterSnapshot;
 pub(crate) use timing::TimingOverview;
 pub(crate) use usage::{KeyspaceUsage, NodeUsage, Usage, size_text};

@@ -2,19 +2,15 @@
 //!
 //! Group 0 (the Raft group for metadata) owns the table, and each node stores a copy. The row of a node that has left
 //! stays in the table as a *tombstone*.
-//!
-//! The *rules* are the cluster-wide feature version, which an operator raises after upgrading all nodes. The table can
-//! be changed only from version 6 (`Rules::MEMBERS`) on.
 
 use super::changes;
 use super::named_node::node_label;
 use super::operator_failure::{AddressSource, endpoint_failure, operator_failure};
 use crate::terminal::refused;
-use margay_client::operator::{Deadline, OperatorError, ask, ask_cluster};
+use margay_client::operator::{Deadline, ask, ask_cluster};
 use margay_engine::admin::recovery::dropped_rows;
 use margay_engine::codes::{Code, Failure};
-use margay_types::{Incarnation, Rules};
-use margay_wire::Refusal;
+use margay_types::Incarnation;
 use margay_wire::admin::{
     CLUSTER_NODES_MAX, KnownNodes, KnownNodesRequest, NodeChange, NodeChangeAnswer,
     NodeChangeRequest, NodeChanged, NodeRefusal, NodeRow, NodeTable,
@@ -24,34 +20,22 @@ use std::time::Duration;
 /// The pause between two polls of the table.
 pub(crate) const POLL_PAUSE: Duration = Duration::from_millis(100);
 
-/// Fetches one node's copy of the table. This works even if group 0 has no quorum. Returns `None` if the node's binary
-/// is too old to have a table.
+/// Fetches one node's copy of the table. This works even if group 0 has no quorum.
 ///
 /// # Errors
 /// Fails if the node does not answer, or refuses the request for another reason.
-pub(crate) fn fetch_table(
-    address: &str,
-    deadline: Deadline,
-) -> Result<Option<KnownNodes>, Failure> {
-    match ask(address, &KnownNodesRequest, deadline) {
-        Ok(known) => Ok(Some(known)),
-        Err(error) if is_too_old(&error) => Ok(None),
-        Err(error) => Err(operator_failure(error, AddressSource::Positional)),
-    }
+pub(crate) fn fetch_table(address: &str, deadline: Deadline) -> Result<KnownNodes, Failure> {
+    ask(address, &KnownNodesRequest, deadline)
+        .map_err(|error| operator_failure(error, AddressSource::Positional))
 }
 
-/// Fetches the table from the leader of group 0, by asking for a dry run of an empty change. Returns `None` if the
-/// leader does not allow that change, as under rules older than `Rules::MEMBERS`.
+/// Fetches the table from the leader of group 0, by asking for a dry run of an empty change.
 ///
 /// # Errors
 /// Fails if the request itself fails, for example because no leader answers.
-pub(crate) fn leader_table(
-    endpoints: &[String],
-    deadline: Deadline,
-) -> Result<Option<NodeTable>, Failure> {
+pub(crate) fn leader_table(endpoints: &[String], deadline: Deadline) -> Result<NodeTable, Failure> {
     let empty_change = NodeChangeRequest::Plan(NodeChange::Move(Vec::new()));
-    let answer = ask_for_change(endpoints, &empty_change, deadline)?;
-    Ok(answer.ok().map(|changed| changed.table))
+    change_table(endpoints, &empty_change, deadline).map(|changed| changed.table)
 }
 
 /// Changes the table, or performs a dry run if `request` is a `Plan`.
@@ -79,20 +63,11 @@ fn ask_for_change(
     request: &NodeChangeRequest,
     deadline: Deadline,
 ) -> Result<NodeChangeAnswer, Failure> {
-    match ask_cluster(endpoints, request, deadline) {
-        Err(error) if is_too_old(&error) => Ok(Err(NodeRefusal::RulesNeeded)),
-        answer => answer.map_err(endpoint_failure),
-    }
-}
-
-/// Returns whether the node's binary is too old to know the request.
-fn is_too_old(error: &OperatorError) -> bool {
-    error.refusal() == Some(&Refusal::BadRequest)
+    ask_cluster(endpoints, request, deadline).map_err(endpoint_failure)
 }
 
 /// Repairs the table after a *forced recovery*, in which an operator has made group 0 continue without its quorum. Call
-/// this once the group has a leader again; the call can safely be repeated. Returns the new table, or `None` under
-/// rules older than `Rules::MEMBERS`.
+/// this once the group has a leader again; the call can safely be repeated. Returns the new table.
 ///
 /// The recovery may have lost recent changes of the table. This function restores the missing rows and tombstones from
 /// `survivors`, the copies on the surviving nodes. `lost` has the ids of the lost nodes' data directories, which are
@@ -105,13 +80,11 @@ pub(crate) fn merge_tables(
     survivors: &[KnownNodes],
     lost: &[Incarnation],
     deadline: Deadline,
-) -> Result<Option<NodeTable>, Failure> {
-    let Some(table) = leader_table(endpoints, deadline)? else {
-        return Ok(None);
-    };
+) -> Result<NodeTable, Failure> {
+    let table = leader_table(endpoints, deadline)?;
     let (rows, lost) = (dropped_rows(&table, survivors), lost.to_vec());
     let merge = NodeChangeRequest::Make(NodeChange::Merge { rows, lost });
-    change_table(endpoints, &merge, deadline).map(|changed| Some(changed.table))
+    change_table(endpoints, &merge, deadline).map(|changed| changed.table)
 }
 
 /// Formats the node of a row as `node 2 (10.0.0.2:7400)`.
@@ -126,7 +99,7 @@ pub(crate) fn refusal_failure(refusal: &NodeRefusal) -> Failure {
         NodeRefusal::Invalid(text) => return Failure::new(Code::ValueRefused).with("reason", text),
         NodeRefusal::Groups(refusal) => return changes::change_failure(refusal, None),
         NodeRefusal::RulesNeeded => (
-            format!("this needs the rules of version {}", Rules::MEMBERS),
+            "this needs newer rules than those in force".to_owned(),
             "upgrade all nodes, then: margay upgrade finalize",
         ),
         NodeRefusal::State(row) => match row.end {

@@ -76,7 +76,7 @@ pub(crate) fn operator_failure(error: OperatorError, source: AddressSource) -> F
                 "speaks",
                 format!("protocol {protocol_min} to {protocol_max}"),
             )
-            .remedy("use a binary of the cluster's version"),
+            .remedy("use a binary of the cluster's version; this one works with 0.1.3 and later"),
         OperatorError::OtherCluster { address } => refused::node(address)
             .because("it belongs to another cluster")
             .remedy("name nodes of one cluster only"),

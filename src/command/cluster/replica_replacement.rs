@@ -10,7 +10,7 @@ use super::named_node::node_name;
 use crate::terminal::{Globals, refused};
 use margay_client::operator::Deadline;
 use margay_engine::codes::{Code, Failure};
-use margay_types::{GroupId, NodeId, ReplicaNumber, Rules};
+use margay_types::{GroupId, NodeId, ReplicaNumber};
 use margay_wire::admin::{Intent, Map, ReplaceRefusal, ReplaceStep, Replacement, ReplicaReplace};
 use std::time::Duration;
 
@@ -154,7 +154,6 @@ impl ReplaceTarget<'_> {
             );
             let refusal = match (answer, last_refusal) {
                 (Ok(Replacement::Refused(refusal)), _) => refusal,
-                (Err(LeaderError::NotUnderstood), _) => ReplaceRefusal::RulesNeeded(Rules::HEALING),
                 (Err(LeaderError::Failed(it)), Some(refusal))
                     if it.code() != Code::OutcomeUnknown =>
                 {
@@ -275,7 +274,10 @@ mod tests {
                 "needs 3, and would stop",
             ),
             (ReplaceRefusal::ChangeUnderWay, "wait"),
-            (ReplaceRefusal::RulesNeeded(Rules::HEALING), "version 4"),
+            (
+                ReplaceRefusal::RulesNeeded(margay_types::Rules::FLOOR),
+                "version 13",
+            ),
             (ReplaceRefusal::TooManyMembers, "no further"),
         ] {
             let failure = place.refused(refusal);

@@ -7,12 +7,10 @@
 use super::operator_failure::endpoint_failure;
 use super::parallel::in_parallel;
 use super::snapshot::ClusterSnapshot;
-use crate::terminal::{Globals, counted, date, refused, time};
-use margay_client::operator::{Deadline, OperatorError, ask};
+use crate::terminal::{Globals, counted, date, time};
+use margay_client::operator::{Deadline, ask};
 use margay_doors::Roles;
 use margay_engine::codes::{Code, Failure};
-use margay_types::Rules;
-use margay_wire::Refusal;
 use margay_wire::admin::security::{PlainSpeaker, SecurityReport, SecurityRequest};
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -34,8 +32,7 @@ pub(crate) struct SecurityOverview {
 }
 
 impl SecurityOverview {
-    /// Asks all nodes that are up for their TLS state. A node that is too old to know the request has no TLS, and is
-    /// listed with the mode `off`. After any other error, the mode is `unknown`.
+    /// Asks all nodes that are up for their TLS state. After an error, the mode is `unknown`.
     pub(crate) fn all(snapshot: &ClusterSnapshot, deadline: Deadline) -> Vec<Self> {
         let nodes: Vec<_> = snapshot.up().collect();
         in_parallel(&nodes, |(node, status)| {
@@ -44,10 +41,9 @@ impl SecurityOverview {
                 &SecurityRequest::default(),
                 deadline,
             );
-            let report = answer.unwrap_or_else(|error| {
-                let is_too_old = error.refusal() == Some(&Refusal::BadRequest);
+            let report = answer.unwrap_or_else(|_| {
                 let mut report = SecurityReport::default();
-                report.mode = if is_too_old { "off" } else { "unknown" }.to_owned();
+                report.mode = "unknown".to_owned();
                 report
             });
             let state = snapshot.services.get(&node.node);
@@ -155,29 +151,10 @@ fn plain_text_line(node: u16, remote: &PlainSpeaker) -> String {
     )
 }
 
-/// Converts the error of a request about role grants or the audit log into a `Failure`. `needed` is the cluster version
-/// that introduced the request. If the request is refused as unknown, the failure tells the user to upgrade the cluster
-/// to that version.
-pub(crate) fn access_failure(error: OperatorError, needed: Rules) -> Failure {
-    if error.refusal() != Some(&Refusal::BadRequest) {
-        return endpoint_failure(error);
-    }
-    let reason = format!("this needs rules {needed}, but older ones are in force");
-    refused::because(reason)
-        .remedy("margay upgrade finalize   puts them in force once all nodes run the new version")
-}
-
 /// Starts to track the cluster's role grants. A door or gateway needs them to check the roles of its own clients.
 ///
 /// # Errors
 /// Fails if no node supplies the grants.
 pub(crate) fn follow_roles(globals: &Globals) -> Result<Arc<Roles>, Failure> {
-    Roles::follow(globals.addresses(), globals.timeout()).map_err(|error| {
-        match error.refusal() == Some(&Refusal::BadRequest) {
-            true => {
-                refused::because("checking roles needs nodes of this version: upgrade them first")
-            }
-            false => endpoint_failure(error),
-        }
-    })
+    Roles::follow(globals.addresses(), globals.timeout()).map_err(endpoint_failure)
 }

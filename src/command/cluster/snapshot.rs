@@ -16,14 +16,13 @@
 use super::history_conflicts::{HistoryConflict, compare_histories, history_at};
 use super::operator_failure::{AddressSource, endpoint_failure, operator_failure};
 use super::parallel::in_parallel;
-use super::service_state::ask_service_state;
 use super::usage::Usage;
 use crate::terminal::Globals;
 use margay_client::operator::{Deadline, Line, OperatorError, Question, ask, ask_cluster, locate};
 use margay_engine::admin::recovery::newest_table;
 use margay_engine::codes::{Code, Failure};
 use margay_types::{GroupId, NodeId};
-use margay_wire::Refusal;
+use margay_wire::admin::ServiceStateRequest;
 use margay_wire::admin::{
     Formation, HealthReason, KnownNodes, KnownNodesRequest, Map, MapNode, MapRequest, MemberType,
     NodeInfoRequest, NodeRow, NodeTable, QuorumsReport, QuorumsRequest, ServiceState, Status,
@@ -46,8 +45,7 @@ pub(crate) struct ClusterSnapshot {
     /// Messages about endpoints whose nodes belong to this cluster, but know a different list of forced recoveries. See
     /// `find_history_conflicts`.
     pub(super) history_conflicts: Vec<HistoryConflict>,
-    /// Each answering node's report on its connections and on pending changes of voters. A node that is too old to
-    /// report this has no entry.
+    /// Each answering node's report on its connections and on pending changes of voters.
     pub(super) quorums: BTreeMap<NodeId, QuorumsReport>,
     /// Each answering node's report on its services (cluster founding, etcd proxy, JSON gateway). A node that is too
     /// old to report this has no entry.
@@ -188,21 +186,19 @@ impl ClusterSnapshot {
             .collect();
         let replies = in_parallel(&nodes, |(_, address)| {
             let mut line = Line::to(address.clone());
-            let known = unless_too_old(line.ask(&KnownNodesRequest, deadline))?;
-            let quorums = unless_too_old(line.ask(&QuorumsRequest, deadline))?;
             Ok((
-                known,
-                quorums,
-                unless_too_old(ask_service_state(&mut line, deadline))?,
+                line.ask(&KnownNodesRequest, deadline)?,
+                line.ask(&QuorumsRequest, deadline)?,
+                line.ask(&ServiceStateRequest::default(), deadline)?,
             ))
         });
         let mut tables: Vec<KnownNodes> = Vec::new();
         for ((node, _), reply) in nodes.iter().zip(replies) {
             match reply {
                 Ok((known, quorums, services)) => {
-                    self.services.extend(services.map(|it| (*node, it)));
-                    tables.extend(known);
-                    self.quorums.extend(quorums.map(|it| (*node, it)));
+                    self.services.insert(*node, services);
+                    tables.push(known);
+                    self.quorums.insert(*node, quorums);
                 }
                 Err(error) => drop(
                     self.answers
@@ -353,7 +349,7 @@ impl ClusterSnapshot {
     }
 
     /// Sends `question` to all nodes that are up, in parallel, and returns the answers in the order of the nodes. Nodes
-    /// that fail to answer, such as those too old to know the request, are omitted.
+    /// that fail to answer are omitted.
     pub(crate) fn ask_all<Q: Question<Answer: Send> + Sync>(
         &self,
         question: &Q,
@@ -402,14 +398,6 @@ fn is_stopped_old_copy(status: &Status) -> bool {
     let members = system.iter().flat_map(|it| &it.members);
     let voters = members.filter(|it| it.member_type == MemberType::Active);
     status.health.iter().any(is_split) && voters.count() == 1
-}
-
-/// Converts the error to `Ok(None)` if the node is too old to know the request.
-fn unless_too_old<T>(answer: Result<T, OperatorError>) -> Result<Option<T>, OperatorError> {
-    match answer {
-        Err(error) if error.refusal() == Some(&Refusal::BadRequest) => Ok(None),
-        answer => answer.map(Some),
-    }
 }
 
 fn out_of_reach_failure(node: &MapNode) -> Failure {

@@ -19,8 +19,7 @@ pub(crate) struct TimingOverview {
 }
 
 impl TimingOverview {
-    /// Asks all nodes that are up for their timing. Omits nodes that fail to answer, such as those too old to know the
-    /// request.
+    /// Asks all nodes that are up for their timing. Omits nodes that fail to answer.
     pub(crate) fn all(snapshot: &ClusterSnapshot, deadline: Deadline) -> Vec<Self> {
         let answers = snapshot
             .ask_all(&TimingRequest::default(), deadline)

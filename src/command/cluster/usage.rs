@@ -18,7 +18,7 @@ const ASK_TIMEOUT: Duration = Duration::from_secs(1);
 /// The maximum number of keyspaces whose sizes `margay status` prints.
 const KEYSPACES_NAMED_MAX: usize = 5;
 
-/// The usage reports of the nodes that answered. Nodes of older versions do not report their usage.
+/// The usage reports of the nodes that answered.
 #[derive(Debug, Default)]
 pub(crate) struct Usage {
     nodes: BTreeMap<NodeId, UsageReport>,

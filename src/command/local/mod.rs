@@ -15,6 +15,7 @@ pub(crate) mod interruption;
 mod likely_mistakes;
 pub(crate) mod logging;
 pub(crate) mod marker;
+pub(crate) mod old_format;
 pub(crate) mod ownership;
 pub(crate) mod parent;
 pub(crate) mod parent_node;

@@ -4,13 +4,13 @@
 //! to the timeout, until the running nodes have the new grants. It warns about each node that has not confirmed them.
 
 use crate::cluster::{
-    Cluster, ClusterSnapshot, SecurityOverview, access_failure, in_parallel, node_names, retry,
+    Cluster, ClusterSnapshot, SecurityOverview, endpoint_failure, in_parallel, node_names, retry,
 };
 use crate::terminal::{Console, Globals, Outcome, argument_value, refused, table};
 use clap::{Args, Subcommand};
 use margay_client::operator::{PAUSE, ask};
 use margay_engine::codes::{Code, Exit, Failure, program};
-use margay_types::{NodeId, Rules};
+use margay_types::NodeId;
 use margay_wire::Refusal;
 use margay_wire::admin::access::{
     ALL_KEYSPACES, AccessChange, AccessListRequest, AccessRevision, AccessTable, GRANTS_MAX, Grant,
@@ -153,19 +153,12 @@ impl Action {
 }
 
 /// Sends one change of the grants to the cluster, and returns the resulting revision of the grants.
-///
-/// If the cluster is too old for the change, the error names the cluster version (`Rules`) that is needed.
 pub(super) fn apply_change(
     globals: &Globals,
     change: &AccessChange,
 ) -> Result<AccessRevision, Failure> {
-    let rules = if change.role == Some(Role::Backup) {
-        Rules::TRUST
-    } else {
-        Rules::ACCESS
-    };
     let answer = Cluster::of(globals).try_ask(change);
-    match answer.map_err(|it| access_failure(it, rules))? {
+    match answer.map_err(endpoint_failure)? {
         Ok((_, revision)) => Ok(revision),
         Err(_) => Err(refused::because(format!(
             "the cluster has {GRANTS_MAX} grants, which is the limit"
@@ -201,10 +194,7 @@ fn newest_grants(
     let tables = tables.filter(|it| it.revision >= wanted);
     let Some(table) = tables.max_by_key(|it| it.revision).cloned() else {
         let error = answers.into_iter().find_map(|(_, it)| it.err());
-        return Err(error.map_or_else(
-            || Failure::new(Code::TimedOut),
-            |it| access_failure(it, Rules::ACCESS),
-        ));
+        return Err(error.map_or_else(|| Failure::new(Code::TimedOut), endpoint_failure));
     };
     let has_confirmed = |node: &NodeId| {
         let mut answers = answers.iter();

@@ -1,7 +1,7 @@
 //! `margay audit`: prints the cluster's audit log. A record says what an operator did, who it was, when, and from which
 //! address.
 
-use crate::cluster::{Cluster, access_failure};
+use crate::cluster::{Cluster, endpoint_failure};
 use crate::terminal::{Console, Globals, Outcome, date, table};
 use clap::Args;
 use margay_engine::codes::Exit;
@@ -54,7 +54,7 @@ impl Audit {
         let count = self.count as usize;
         while actions.len() <= count {
             let page = Cluster::of(globals).try_ask(&request);
-            let page = page.map_err(|error| access_failure(error, margay_types::Rules::ACCESS))?;
+            let page = page.map_err(endpoint_failure)?;
             let Some((oldest, _)) = page.last() else {
                 break;
             };

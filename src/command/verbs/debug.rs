@@ -304,9 +304,6 @@ impl BundleContents {
     fn add_missing(&mut self, name: &str, error: OperatorError) {
         if error.refusal() == Some(&Refusal::DENIED) {
             self.denial = Some(endpoint_failure(error));
-        } else if error.refusal() == Some(&Refusal::BadRequest) {
-            self.missing
-                .push(format!("{name}: the node or its rules are too old to tell"));
         } else {
             self.missing.push(format!("{name}: {error}"));
         }

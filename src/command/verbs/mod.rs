@@ -220,7 +220,6 @@ impl Verb {
             | Self::Gateway(_)
             | Self::Status(_)
             | Self::Health(_)
-            | Self::Upgrade(_)
             | Self::Group(_)
             | Self::Session(_)
             | Self::Change(_)
@@ -230,6 +229,7 @@ impl Verb {
             | Self::Debug(_)
             | Self::Recover(_) => true,
             Self::Backup(backup) => backup.asks_cluster(),
+            Self::Upgrade(upgrade) => upgrade.asks_cluster(),
             Self::Config(config) => config.asks_cluster(),
             Self::Machine(machine) => machine.asks_cluster(),
             Self::Format(_)

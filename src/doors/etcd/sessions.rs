@@ -10,25 +10,19 @@ use super::remaining_counts::RemainingCounts;
 use super::settings::Settings;
 use super::threads::{self, Threads};
 use futures_util::future::{join_all, try_join_all};
-use margay_client::{Client, ClientError, Options, QueryLevel, ReadAt, Refusal, Session};
-use margay_resources::kv::{As, Authorize, Caller, Kv, Overview, Situation, Status};
+use margay_client::{Client, ClientError, Options, QueryLevel, ReadAt, Session};
+use margay_resources::kv::{As, Authorize, Caller, Kv, Overview, Situation};
 use margay_types::{ClusterId, GroupId, Index};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Mutex;
 
-/// Reads the store's current status (a `Situation`), and returns it with the log index at which it was read. If the
-/// store is too old to know the query `Overview`, uses the less detailed `Status`.
+/// Reads the store's current status (a `Situation`), and returns it with the log index at which it was read.
 pub(super) async fn read_situation(
     session: &Session<Kv>,
 ) -> Result<(Situation, Index), ClientError> {
-    match session.ask(&Overview, QueryLevel::Linearizable).await {
-        Err(ClientError::Refused(Refusal::BadOperation)) => {
-            let answer = session.ask(&Status, QueryLevel::Linearizable).await?;
-            Ok((answer.value()?.into(), answer.index()))
-        }
-        answer => answer.and_then(|it| Ok((it.value()?, it.index()))),
-    }
+    let answer = session.ask(&Overview, QueryLevel::Linearizable).await?;
+    Ok((answer.value()?, answer.index()))
 }
 
 /// Fails with `Refusal::DENIED` if the store has users, and the door's principal lacks the role `admin`. Such a door

@@ -118,11 +118,6 @@ fn translate_refusal(refusal: Refusal) -> Option<Failure> {
             "the group has no room for more keys until some expire: see --idempotency-time",
         ),
         (
-            Refusal::BadRequest,
-            Cause::Unavailable,
-            "keys need all nodes at this version, and then `upgrade finalize`",
-        ),
-        (
             Refusal::DENIED,
             Cause::Forbidden,
             "the gateway's principal lacks the role for this, or another principal uses the key",

@@ -70,6 +70,8 @@ impl Code {
             Self::NotFormatted => &directory::NOT_FORMATTED,
             Self::ForeignFile => &directory::FOREIGN_FILE,
             Self::NewerFormat => &directory::NEWER_FORMAT,
+            Self::OlderFormat => &directory::OLDER_FORMAT,
+            Self::GroupUpgrading => &directory::GROUP_UPGRADING,
             Self::OtherCluster => &directory::OTHER_CLUSTER,
             Self::DirectoryNotEmpty => &directory::DIRECTORY_NOT_EMPTY,
             Self::PermissionDenied => &directory::PERMISSION_DENIED,

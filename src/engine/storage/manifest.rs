@@ -119,7 +119,9 @@ impl ManifestCopy {
         self.encode_as(kind, FORMAT_FIRST)
     }
 
-    fn encode_as(&self, kind: ManifestKind, format: u16) -> Vec<u8> {
+    /// Like `encode`, in the given format.
+    #[must_use]
+    pub fn encode_as(&self, kind: ManifestKind, format: u16) -> Vec<u8> {
         let total_bytes = MANIFEST_HEADER_BYTES + self.body.len();
         assert!(
             total_bytes <= kind.file_bytes(),
@@ -144,6 +146,13 @@ impl ManifestCopy {
         let checksum = crc32c::crc32c(&bytes[CHECKED_FROM..total_bytes]);
         bytes[8..CHECKED_FROM].copy_from_slice(&checksum.to_le_bytes());
         bytes
+    }
+
+    /// Returns the format that the bytes of a manifest's file state. `parse` must have accepted them.
+    #[must_use]
+    pub fn format_of(bytes: &[u8]) -> Option<u16> {
+        let (layout, _) = HeaderLayout::ref_from_prefix(bytes).ok()?;
+        Some(layout.format.get())
     }
 
     /// Parses the bytes of a manifest's file, and verifies the checksum.
@@ -233,9 +242,7 @@ async fn read_copy<D: Disk>(
         .ok_or(ManifestError::NotAManifest)
         .and_then(|bytes| ManifestCopy::parse(kind, bytes));
     let format = match (&copy, &bytes) {
-        (Ok(_), Some(bytes)) => HeaderLayout::ref_from_prefix(bytes)
-            .ok()
-            .map(|(layout, _)| layout.format.get()),
+        (Ok(_), Some(bytes)) => ManifestCopy::format_of(bytes),
         (Err(ManifestError::Newer { found, .. }), _) => Some(*found),
         (Ok(_), None) | (Err(_), _) => None,
     };

@@ -35,9 +35,6 @@ impl Node {
                 && !configuration.is_joint()
                 && replica.configuration_index() <= replica.commit_index()
         };
-        self.is_listening()
-            && self.damaged_groups().is_empty()
-            && self.shards().all(Shard::can_repair)
-            && self.replicas().all(is_settled)
+        self.is_listening() && self.damaged_groups().is_empty() && self.replicas().all(is_settled)
     }
 }

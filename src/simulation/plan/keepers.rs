@@ -3,21 +3,18 @@
 //! The draw uses its own random generator, so it does not shift the run's other random choices.
 
 use crate::plan::options::RunOptions;
-use crate::plan::rules_plan::RulesPlan;
 use crate::users::keepers::Keeper;
-use margay_types::{Random, Rules};
+use margay_types::Random;
 
 /// Returns the keepers of the run with these options.
 ///
-/// The run has none if its initial *rules* (the cluster's feature version) are older than `Rules::KEEPING`. Half of the
-/// other runs have at least one.
+/// Half of the runs have at least one.
 #[must_use]
 pub fn keepers_of(options: &RunOptions) -> Vec<Keeper> {
     let mut random = Random::new(options.seed ^ 0x6B65_6570);
-    let may_keep = RulesPlan::draw(options).initial() >= Rules::KEEPING;
     let mut keepers = Keeper::ALL.to_vec();
     random.shuffle(&mut keepers);
     let count = *random.pick(&[0, 0, 0, 1, 2, 3]);
-    keepers.truncate(if may_keep { count } else { 0 });
+    keepers.truncate(count);
     keepers
 }

@@ -6,18 +6,16 @@
 use crate::faults::trials::Trial;
 use crate::network::NetworkSlot;
 use crate::plan::options::RunOptions;
-use crate::plan::rules_plan::RulesPlan;
 use crate::users::job::Job;
 use crate::users::node_change_job::{NodeChangeJob, Step};
 use crate::users::operator::Operator;
-use margay_types::{NodeId, Random, Rules};
+use margay_types::{NodeId, Random};
 use margay_wire::admin::{AddressesSet, MapNode, NodeAddress, NodeChange, NodeRow, NodeState};
 use margay_wire::genesis::GenesisNode;
 
 /// Returns the number of *spare* nodes, which join the cluster later. The cluster's initial nodes are its *founders*.
 pub(crate) fn spare_count(options: &RunOptions) -> usize {
-    let can_change_nodes = RulesPlan::draw(options).eventual() >= Rules::MEMBERS;
-    2 * usize::from(can_change_nodes && options.trials.has(Trial::Nodes))
+    2 * usize::from(options.trials.has(Trial::Nodes))
 }
 
 /// Plans one job that changes the cluster's nodes, if the run has spare nodes. `nodes` lists the founders and then the

@@ -3,8 +3,8 @@
 //!
 //! ```text
 //!   new cluster           the newest rules from the start
-//!   old cluster           the first rules during the whole run
-//!   upgraded cluster      the first rules, until the operator raises them to the newest at a random time
+//!   old cluster           founded under the first rules; group 0 raises itself to the floor, where the cluster stays
+//!   upgraded cluster      the same, until the operator raises the rules to the newest at a random time
 //! ```
 //!
 //! The draw uses its own random generator, so it does not shift the run's other random choices.
@@ -17,14 +17,14 @@ use crate::users::operator::Operator;
 use margay_types::{Random, Rules};
 use margay_wire::admin::Raise;
 
-/// The state machines that a cluster with the first rules may run. The upgrade must list them, because a Raft group
-/// adopts the new rules only if its machine is part of the upgrade.
+/// The state machines that the upgrade lists. A Raft group adopts the new rules only if its machine is part of the
+/// upgrade.
 const MACHINES: [&str; 3] = ["bench", "map", FAULTY_MACHINE];
 
 /// The rules (cluster version) of a simulated cluster over its whole run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RulesPlan {
-    /// The cluster has these rules from beginning to end.
+    /// The cluster is founded under these rules, and no operator raises them.
     Fixed(Rules),
     /// The cluster begins with the first rules. At this virtual time, in nanoseconds, the operator begins to raise them
     /// to the newest.
@@ -53,7 +53,7 @@ impl RulesPlan {
     /// Returns the rules that are in force once the operator has finished all jobs.
     pub(crate) fn eventual(self) -> Rules {
         match self {
-            Self::Fixed(rules) => rules,
+            Self::Fixed(rules) => rules.max(Rules::FLOOR),
             Self::Raised(_) => Rules::NEWEST,
         }
     }

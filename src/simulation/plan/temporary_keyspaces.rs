@@ -10,14 +10,13 @@ use crate::users::operator::Operator;
 use margay_types::{Random, Rules};
 use margay_wire::admin::KeyspaceCreate;
 
-/// Plans up to three temporary keyspaces, if the run has `Trial::Deleting` and its cluster version reaches
-/// `Rules::HEALING`. Older versions cannot delete keyspaces.
+/// Plans up to three temporary keyspaces, if the run has `Trial::Deleting`.
 pub(crate) fn plan_temporary_keyspaces(
     operator: &mut Operator,
     options: &RunOptions,
     rules_plan: RulesPlan,
 ) {
-    if rules_plan.eventual() < Rules::HEALING || !options.trials.has(Trial::Deleting) {
+    if !options.trials.has(Trial::Deleting) {
         return;
     }
     let mut random = Random::new(options.seed ^ 0x6465_6C65_7465);

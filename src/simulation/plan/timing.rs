@@ -8,18 +8,17 @@
 
 use crate::faults::trials::Trial;
 use crate::plan::options::RunOptions;
-use crate::plan::rules_plan::RulesPlan;
 use crate::users::job::Job;
 use crate::users::operator::Operator;
 use margay_engine::limits::LEASE_PERCENT;
-use margay_types::{Random, Rules};
+use margay_types::Random;
 use margay_wire::admin::ClusterSetting;
 
 /// The largest slowdown of a clock, in parts per million. The lease tolerates a drift of `100 - LEASE_PERCENT` percent.
 /// Of that, 1,000 ppm are left for other clocks that run slightly fast.
 const SLOW_PPM_MAX: u64 = (100 - LEASE_PERCENT) * 10_000 - 1_000;
 
-/// Decides whether the run uses leases. Half of the runs whose cluster version reaches `Rules::READERS` do. In some of
+/// Decides whether the run uses leases. Half of the runs do. In some of
 /// the runs with leases, the operator also raises the election timeout and later resets it.
 ///
 /// Returns the slowdown of each node's clock, in parts per million. Returns an empty vector for a run without leases.
@@ -29,7 +28,7 @@ pub(crate) fn plan_timing(
     node_count: usize,
 ) -> Vec<u64> {
     let mut random = Random::new(options.seed ^ 0x6C65_6173);
-    if RulesPlan::draw(options).eventual() < Rules::READERS || random.chance(1, 2) {
+    if random.chance(1, 2) {
         return Vec::new();
     }
     let slow_ppm = (0..node_count).map(|_| *random.pick(&[0, SLOW_PPM_MAX / 10, SLOW_PPM_MAX]));

@@ -7,7 +7,7 @@
 use crate::disk::fault::{CrashLoss, CrashOutcome};
 use crate::network::NetworkSlot;
 use crate::world::world::{ScheduledAction, World};
-use margay_types::{Random, Rules};
+use margay_types::Random;
 
 /// A delay that is longer than any run. A repair with this delay happens only when `World::heal` ends all faults.
 const NEVER_NS: u64 = u64::MAX / 4;
@@ -67,10 +67,8 @@ impl World {
         let fault = *random.pick(&LASTING_FAULTS);
         let is_blocked_by_space = match fault {
             LastingFault::AllFull | LastingFault::AllFullAndRestarted => true,
-            // One full disk can block a group only in the oldest cluster version (`Rules::FIRST`). There, a leader with
-            // a full disk does not hand over to a member that has free space.
-            LastingFault::Full => self.rules_plan.eventual() == Rules::FIRST,
-            LastingFault::Off
+            LastingFault::Full
+            | LastingFault::Off
             | LastingFault::Stopped
             | LastingFault::CutOff
             | LastingFault::OneWayCut => false,

@@ -21,7 +21,6 @@ use crate::network::NetworkSlot;
 use crate::node::node::Node;
 use crate::users::job::Job;
 use crate::world::world::World;
-use margay_engine::shard::Shard;
 use margay_raft::Standing;
 use margay_types::{GroupId, Index, ReplicaNumber};
 use margay_wire::admin::{Intent, ReplicaReplace};
@@ -155,7 +154,6 @@ impl World {
             view.is_some_and(|it| it.replica.number() >= *number)
         };
         old_replicas.iter().all(is_back)
-            && node.shards().all(Shard::can_repair)
             && node.replicas().all(|it| !it.replica.is_listening())
             && replicas.all(|it| it.is_recall_complete() || it.standing() == Standing::Fenced)
     }

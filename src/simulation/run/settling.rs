@@ -7,8 +7,6 @@
 //! * Some runs have a state machine with a deliberate bug, called a *mistake*. Such a machine may stop, and its
 //!   unapplied entries may then fill the node's log. The affected replicas need not catch up. If the bug can keep a
 //!   whole group from serving, the group is *given up*: it need not make progress (see `is_given_up`).
-//!
-//! A group's *rules* are the cluster version under which it runs. `Rules::FIRST` is the oldest version.
 
 use crate::checkers::kept_entries::describe_missing_entry;
 use crate::checkers::replay::replay;
@@ -20,7 +18,7 @@ use crate::users::workload::ClientSession;
 use crate::world::world::World;
 use margay_client::ReadAt;
 use margay_raft::{Configuration, Standing};
-use margay_types::{GroupId, Index, ReplicaNumber, Rules};
+use margay_types::{GroupId, Index, ReplicaNumber};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -192,7 +190,7 @@ impl World {
         pending.extend(self.pending_events());
         for client in &self.clients {
             let sessions = client.sessions().iter();
-            pending.extend(sessions.filter_map(|it| self.session_problem(client, it)));
+            pending.extend(sessions.filter_map(|it| self.session_problem(it)));
         }
         let differing = self.agreement.groups.keys();
         pending.extend(differing.filter_map(|group| self.unstopped_divergence(*group)));
@@ -215,7 +213,7 @@ impl World {
 
     /// Describes the problem if a session is still suspended, or reads at the wrong node for its `read_at` setting. A
     /// client suspends a session when the group has not confirmed it for too long.
-    fn session_problem(&self, client: &Client, session: &ClientSession) -> Option<String> {
+    fn session_problem(&self, session: &ClientSession) -> Option<String> {
         let (group, id) = (session.group, session.id.filter(|_| session.is_renewed())?);
         if self.is_given_up(group) {
             return None;
@@ -225,7 +223,7 @@ impl World {
         }
         let mistake_plan = self.agreement.mistake_plans.get(&group);
         let may_stop = mistake_plan.is_some_and(|it| it.mistake.is_some());
-        if !self.degraded.is_empty() || may_stop || client.sees_older_nodes() {
+        if !self.degraded.is_empty() || may_stop {
             return None;
         }
         let is_follower = |slot: &NetworkSlot| {
@@ -278,13 +276,11 @@ impl World {
     ///
     /// * The replica's node is degraded.
     /// * No other member is running, so there is nothing to compare with.
-    /// * The run stays at `Rules::FIRST`, under which replicas are not compared.
     /// * Nodes exchange datagrams. A divergence is reported only once, and that report may be lost.
     fn unstopped_divergence(&self, group: GroupId) -> Option<String> {
         let slot = self.diverging_node(group)?;
-        let is_tolerated = self.degraded.contains(&slot)
-            || self.rules_plan.eventual() == Rules::FIRST
-            || self.peer_transport == Transport::Datagram;
+        let is_tolerated =
+            self.degraded.contains(&slot) || self.peer_transport == Transport::Datagram;
         let diverging = self.replica(slot, group).filter(|_| !is_tolerated)?;
         let mut members = self.member_slots(group).into_iter();
         let is_compared = members.any(|it| it != slot && self.replica(it, group).is_some());
@@ -317,7 +313,6 @@ impl World {
     ///
     /// * Its machine may stop on all nodes.
     /// * Some machine of the run may stop, and no majority of this group's voters is certain to work.
-    /// * The run stays at `Rules::FIRST`, and a voter's log may stay full.
     /// * Its machine diverges on one node, and has stopped on another. That happens if the replicas cannot tell which
     ///   result is right.
     fn is_given_up(&self, group: GroupId) -> bool {
@@ -343,11 +338,8 @@ impl World {
         };
         let lacks_quorum = self.agreement.may_machine_stop()
             && members.iter().filter(may_serve).count() <= members.len() / 2;
-        // Under `Rules::FIRST`, a leader with a full log does not hand over to a member that has free space.
-        let leader_may_be_full = self.rules_plan.eventual() == Rules::FIRST && has_full_voter;
         may_all_stop
             || lacks_quorum
-            || leader_may_be_full
             || self.diverging_node(group).is_some_and(|diverged| {
                 let mut others = (0..self.nodes.len()).filter(|slot| *slot != diverged);
                 others.any(|slot| {

@@ -24,7 +24,7 @@ use crate::users::operator::Operator;
 use crate::users::workload::WorkloadOptions;
 use crate::world::world::{ScheduledAction, World};
 use margay_engine::limits::BACKGROUND_BYTES_PER_SECOND_MIN;
-use margay_types::{Random, Rules};
+use margay_types::Random;
 use margay_wire::genesis::{Genesis, GenesisNode};
 use std::time::Duration;
 
@@ -135,9 +135,7 @@ fn plan_changes(
     rules_plan: RulesPlan,
     node_count: usize,
 ) {
-    if rules_plan.initial() >= Rules::EVENTS {
-        plan_publisher(operator, options.trials.has(Trial::Pauses));
-    }
+    plan_publisher(operator, options.trials.has(Trial::Pauses));
     rules_plan.plan(operator);
     plan_replacements(operator, options, node_count);
     plan_moves(operator, options, node_count);

@@ -26,7 +26,6 @@ use crate::network::{CloseMode, ConnectionNumber, NetworkSlot, Packet, Transport
 use crate::node::node::Node;
 use crate::world::turns::registry;
 use crate::world::world::World;
-use margay_engine::shard::Shard;
 use margay_raft::Standing;
 use margay_types::{GroupId, Index};
 use margay_wire::Checksums;
@@ -73,10 +72,7 @@ impl World {
             let is_linked = |it: &Node| {
                 it.sockets.peers().len() == it.wanted_peers().iter().map(|it| it.len()).sum()
             };
-            world
-                .nodes
-                .iter()
-                .all(|it| is_linked(it) && it.shards().all(Shard::can_repair))
+            world.nodes.iter().all(is_linked)
         };
         let is_healthy = self.run_until(|it| it.are_all_healthy() && is_connected(it))?;
         // The check needs streams. When the original reconnects, each member tells it only once what was acknowledged

@@ -10,7 +10,7 @@ use crate::trace::Trace;
 use crate::users::client_event::ClientEvent;
 use crate::users::client_variation::{DriftingClock, draw_strategy};
 use crate::users::deliveries::Delivery;
-use crate::users::dialing::{clear_hello_shard, downgrade_hello, new_protocol, node_at};
+use crate::users::dialing::{clear_hello_shard, new_protocol, node_at};
 use crate::users::history::{ClientCommand, DoneCommand, History};
 use crate::users::query_tracker::{QueryTracker, publish_token};
 use crate::users::session_status;
@@ -39,10 +39,6 @@ pub struct Client {
     /// The client's own clock, which may drift. The protocol sees only this clock.
     clock: DriftingClock,
     node_count: usize,
-    /// The nodes whose hellos are rewritten, so that they appear to run an older release, as during an upgrade.
-    older_nodes: Vec<NetworkSlot>,
-    /// Buffers for the incomplete hellos of `older_nodes`, by connection.
-    partial_hellos: BTreeMap<ConnectionNumber, Vec<u8>>,
     options: WorkloadOptions,
     random: Random,
     trace: Trace,
@@ -91,9 +87,6 @@ impl Client {
             ..Options::default()
         };
         let node_count = endpoints.len();
-        let has_older_nodes = random.chance(1, 6);
-        let older_nodes = (0..node_count).filter(|_| has_older_nodes && random.chance(2, 3));
-        let older_nodes = older_nodes.collect();
         let protocol = new_protocol(settings, endpoints, ClientId::new(id), random.next_number());
         Self {
             names_shards,
@@ -101,8 +94,6 @@ impl Client {
             protocol,
             clock: DriftingClock::draw(&mut random),
             node_count,
-            older_nodes,
-            partial_hellos: BTreeMap::new(),
             queries: QueryTracker::new(Random::new(random.next_number()), options),
             options,
             random,
@@ -125,7 +116,7 @@ impl Client {
         offered: &[OfferedGroup],
         names_shards: bool,
     ) -> Self {
-        (self.is_finishing, self.names_shards, self.older_nodes) = (true, names_shards, Vec::new());
+        (self.is_finishing, self.names_shards) = (true, names_shards);
         for offered in offered {
             let key = self.protocol.open_session(offered.0);
             let session = ClientSession::new(key, *offered, Strategy::default());
@@ -156,15 +147,7 @@ impl Client {
         match packet {
             Packet::Connected => self.protocol.on_connected(connection, now_ns),
             Packet::Bytes(bytes) => {
-                let downgraded = self
-                    .partial_hellos
-                    .get_mut(&number)
-                    .map(|head| downgrade_hello(head, bytes));
-                if downgraded.as_ref().is_some_and(|it| !it.is_empty()) {
-                    self.partial_hellos.remove(&number);
-                }
-                self.protocol
-                    .on_received(connection, downgraded.as_ref().unwrap_or(bytes), now_ns);
+                self.protocol.on_received(connection, bytes, now_ns);
             }
             Packet::End => {
                 self.sockets.remove(&number);
@@ -241,9 +224,6 @@ impl Client {
             let number = network.open(Transport::Stream, self.slot, node);
             self.sockets.insert(number, dial.connection);
             self.connection_numbers.insert(dial.connection, number);
-            if self.older_nodes.contains(&node) {
-                self.partial_hellos.insert(number, Vec::new());
-            }
             dialed.push((number, node));
         }
         while let Some(connection) = self.protocol.next_unsent() {
@@ -483,12 +463,6 @@ impl Client {
             output,
         };
         history.on_command(session.group, (index, submitted.floor), done)
-    }
-
-    /// Returns whether some nodes appear to this client to run an older release. Such nodes do not offer reads at
-    /// followers.
-    pub(crate) const fn sees_older_nodes(&self) -> bool {
-        !self.older_nodes.is_empty()
     }
 
     /// Returns the client's sessions, including those that are not open yet.

@@ -1,10 +1,10 @@
 //! Helps simulated clients to connect. It maps addresses to nodes, and rewrites *hellos* (the first message in each
-//! direction of a connection) in order to imitate simpler clients and older nodes.
+//! direction of a connection) in order to imitate simpler clients.
 
 use crate::network::NetworkSlot;
 use margay_client::{Options, Protocol};
 use margay_types::ClientId;
-use margay_types::{Rules, ShardId};
+use margay_types::ShardId;
 use margay_wire::hello::{HELLO_BYTES, Hello};
 
 /// Returns the network slot of the node at an address of the form `node-SLOT:PORT`, or `None` for another form. The
@@ -24,27 +24,6 @@ pub(crate) fn clear_hello_shard(bytes: &mut [u8]) {
         };
         bytes[..HELLO_BYTES].copy_from_slice(&for_any_shard.encode());
     }
-}
-
-/// Rewrites a node's hello so that the node appears to run an older release. That release supports neither session
-/// renewals nor reads at followers.
-///
-/// `bytes` are newly received, and are collected in `buffer`. Returns an empty vector while the hello is incomplete.
-/// Once it is complete, returns all collected bytes for the client.
-pub(crate) fn downgrade_hello(buffer: &mut Vec<u8>, bytes: &[u8]) -> Vec<u8> {
-    buffer.extend_from_slice(bytes);
-    let Some(hello) = buffer.first_chunk_mut::<HELLO_BYTES>() else {
-        return Vec::new();
-    };
-    if let Ok(original) = Hello::decode(hello) {
-        let protocol_max = Rules::READERS.number() - 1;
-        *hello = Hello {
-            protocol_max,
-            ..original
-        }
-        .encode();
-    }
-    std::mem::take(buffer)
 }
 
 /// Creates the protocol state of a simulated client. Unlike a real client, it does not compare its first cluster map

@@ -5,7 +5,7 @@
 //!   client                 runs the real client protocol
 //!     workload             draws commands and queries, and tracks sessions
 //!     client_variation     draws clock drift and read strategies
-//!     dialing              maps addresses to nodes, and imitates older nodes
+//!     dialing              maps addresses to nodes, and imitates simpler clients
 //!     client_event         converts the protocol's completions
 //!     query_tracker        checks that no query sees too old a state
 //!     session_status       checks that the application learns of suspended sessions

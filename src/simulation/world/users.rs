@@ -10,7 +10,6 @@ use crate::users::publisher::PUBLISHER;
 use crate::users::workload::MachineKind;
 use crate::world::world::World;
 use margay_machine::Decode;
-use margay_types::Rules;
 
 impl World {
     /// Lets the operator act. Then handles each keyspace (a named set of groups) that the operator has newly created:
@@ -45,10 +44,7 @@ impl World {
                 let mistake_plans = created.groups.iter().map(|group| (*group, mistake_plan));
                 self.agreement.mistake_plans.extend(mistake_plans);
             }
-            if kind == MachineKind::Map
-                && self.trials.has(Trial::Options)
-                && self.rules_plan.initial() >= Rules::TRUST
-            {
+            if kind == MachineKind::Map && self.trials.has(Trial::Options) {
                 for group in &created.groups {
                     self.operator.add(
                         self.now_ns,

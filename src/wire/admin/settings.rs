@@ -2,7 +2,6 @@
 //! reads and changes the settings. `TimingRequest` reports the timeouts that a node has derived from them.
 
 use super::changes::ChangeRefusal;
-use margay_types::Rules;
 use serde::{Deserialize, Serialize};
 
 /// The choices of the setting `leases`. A choice is stored as its index in this list.
@@ -27,8 +26,6 @@ pub struct ClusterSetting {
     pub greatest_ms: u64,
     /// For a choice, the names of its values: value `i` is called `words[i]`. Empty for a duration.
     pub words: &'static [&'static str],
-    /// The first cluster version in which the setting can be set.
-    pub since: Rules,
     /// A one-line description for users.
     pub meaning: &'static str,
 }
@@ -43,7 +40,6 @@ impl ClusterSetting {
         least_ms: 5_000,
         greatest_ms: Self::NEVER,
         words: &[],
-        since: Rules::MEMBERS,
         meaning: "a node that is silent for this long loses its replicas to other nodes",
     };
     /// The minimum time that a follower waits for its leader before it starts an election.
@@ -53,7 +49,6 @@ impl ClusterSetting {
         least_ms: 50,
         greatest_ms: 60_000,
         words: &[],
-        since: Rules::READERS,
         meaning: "a leader that is silent for one to two times this long is replaced",
     };
     /// Whether leaders use leases, which let them answer `BoundedLinearizable` reads without a round trip to a quorum.
@@ -63,7 +58,6 @@ impl ClusterSetting {
         least_ms: 0,
         greatest_ms: LEASE_LABELS.len() as u64 - 1,
         words: LEASE_LABELS,
-        since: Rules::READERS,
         meaning: "bounded reads rely on the leader's clock; auto: not on virtual machines",
     };
     /// The definitions of all settings.

@@ -88,10 +88,9 @@ fn an_alarm_outlives_its_leader() {
     assert!(!cluster.log(leader).is_empty());
 }
 
-/// The server of the earlier program, as it was written then.
 #[test]
 fn a_server_that_was_built_is_named_by_its_path() {
-    let cluster = Cluster::of(env!("CARGO_BIN_EXE_released-first-server"), 1);
+    let cluster = Cluster::of(env!("CARGO_BIN_EXE_released-server"), 1);
     cluster.create_keyspace("ledger", "ledger", 2);
     assert!(cluster.margay(&["keyspace", "list"]).contains("ledger"));
 }

@@ -4,8 +4,8 @@ use crate::directories::{COMMANDS, manifest_formats};
 use crate::harness::{Cluster, Load, Shape, Version};
 use crate::programs::demand_clients;
 use margay::storage::node_manifest::FORMAT;
-use margay_client::operator::{self, Deadline};
-use margay_types::{NodeId, Rules};
+use margay_client::operator::{self};
+use margay_types::NodeId;
 use std::time::Duration;
 
 /// The format of each node's own manifest.
@@ -20,8 +20,6 @@ fn a_released_cluster_is_upgraded_under_load_finalized_and_grown() {
     };
     let mut cluster = Cluster::form(&[released; 3]);
     let old_formats = node_formats(&cluster);
-    let deadline = Deadline::after(Duration::from_secs(30));
-    let rules = operator::newest_rules(&cluster.nodes[0].address(), deadline).expect("it runs");
     let mut load = Load::start(&cluster, Shape::default());
     for at in 0..3 {
         cluster.nodes[at].stop();
@@ -30,10 +28,6 @@ fn a_released_cluster_is_upgraded_under_load_finalized_and_grown() {
         load.hold(|| cluster.demand_health(released));
     }
     let fourth = cluster.add_node(today);
-    if rules < Rules::MEMBERS {
-        let refused = cluster.demand_refusal(today, &["node", "join", &fourth]);
-        assert!(refused.contains("upgrade finalize"), "{refused}");
-    }
     assert_eq!(node_formats(&cluster)[..3], old_formats);
 
     cluster.succeeds(today, &["upgrade", "finalize", "--yes"]);

@@ -1,11 +1,10 @@
 //! A node of `margay::testing` that either version can run.
 
 use super::host::after;
-use super::version::Version;
+use super::version::{Version, demand_done};
 use margay::testing;
 use margay_wire::admin::{GroupStatus, Status};
 use std::path::Path;
-use std::process::Command;
 
 /// The smallest segments that can be configured.
 const SETTING: &str = "log.segment_bytes=4MiB";
@@ -36,11 +35,6 @@ impl Node {
         self.0.address()
     }
 
-    /// Makes it listen elsewhere from its next start on.
-    pub(crate) fn set_address(&mut self, address: &str) {
-        self.0.set_address(address);
-    }
-
     /// From now on, each start copies its files to a disk in memory, which only its process sees. `spaces` are the
     /// words that give it a mount namespace.
     pub(crate) fn use_small_disk(&mut self, spaces: Vec<String>, mebibytes: usize) {
@@ -52,32 +46,35 @@ impl Node {
             .start_through([spaces, after(&mount, text(self.data()))].concat());
     }
 
-    /// Kills it, and keeps the files that it has on its small disk.
-    pub(crate) fn take_files_from_small_disk(&mut self) {
-        self.0.pause();
-        let inside = format!("/proc/{}/root{}", self.0.process().id(), text(self.data()));
-        let copy = self.data().with_extension("copy");
-        let copied = Command::new("cp")
-            .args(["-R", &inside, text(&copy)])
-            .status();
-        assert!(copied.is_ok_and(|it| it.success()));
-        self.kill();
-        std::fs::remove_dir_all(self.data()).expect("it is ours");
-        std::fs::rename(copy, self.data()).expect("it is ours");
-    }
-
     /// Its directory.
     pub(crate) fn data(&self) -> &Path {
         self.0.data()
     }
 
+    /// Runs `margay upgrade directory`, and returns what that prints.
+    pub(crate) fn upgrade_directory(&self) -> String {
+        let words = ["upgrade", "directory", "--data", text(self.data())];
+        let output = Version::Today
+            .margay(&words)
+            .output()
+            .expect("it was built");
+        demand_done("the upgrade of the directory", &output);
+        String::from_utf8_lossy(&output.stdout).into_owned()
+    }
+
+    /// Starts today's version, and does not wait for it.
+    pub(crate) fn spawn(&mut self) {
+        self.0.set_binary(Version::Today.server());
+        self.0.spawn();
+    }
+
+    /// What it has logged.
+    pub(crate) fn log(&self) -> String {
+        self.0.log()
+    }
+
     /// Starts it, and waits until it answers.
     pub(crate) fn start(&mut self, version: Version) {
-        // The first release refuses a directory with a file that it does not know (M112). Later ones only warn.
-        let marker = self.data().join("reserves-checkpoints");
-        if version.is_first() && marker.exists() {
-            std::fs::remove_file(marker).expect("it is ours");
-        }
         self.0.set_binary(version.server());
         self.0.start();
     }
@@ -98,11 +95,6 @@ impl Node {
     /// Ends it as a power cut would.
     pub(crate) fn kill(&mut self) {
         self.0.kill();
-    }
-
-    /// Its number in the cluster, as an argument.
-    pub(crate) fn number(&self) -> String {
-        self.0.number().to_string()
     }
 
     /// What it says about itself.

@@ -30,11 +30,6 @@ impl Version {
         None
     }
 
-    /// Is it the first release?
-    pub(crate) fn is_first(self) -> bool {
-        self == Self::Released && std::env::var_os("MARGAY_RELEASED_IS_FIRST").is_some()
-    }
-
     /// A run of one of its programs, without variables that would change what it does.
     pub(crate) fn program(self, name: &str) -> Command {
         let mut command = Command::new(self.folder().join(name));

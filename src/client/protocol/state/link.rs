@@ -229,7 +229,7 @@ impl Link {
     pub(crate) fn become_ready(&mut self, hello: &Hello, now_ns: u64) {
         self.state = LinkState::Ready;
         self.protocol = hello.common_version().unwrap_or_default();
-        self.has_checksums = self.tls.is_none() && Checksums::are_known_by(hello);
+        self.has_checksums = self.tls.is_none();
         self.ready_ns = now_ns;
         self.silent_since_ns = None;
         self.hello_rtt_ns = now_ns - self.hello_sent_ns;

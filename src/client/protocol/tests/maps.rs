@@ -1,7 +1,6 @@
 //! Scripts about the map, which includes the slots of keyspaces if the server supports them.
 
 use super::*;
-use margay_types::Rules;
 use margay_wire::admin::{Keyspace, KeyspaceSlots, Slots};
 
 /// The map of a cluster with one keyspace, `orders`, whose keys are spread over two groups.
@@ -35,15 +34,4 @@ fn asked_by(protocol_max: u16) -> (World, Asked) {
 fn the_map_comes_with_the_slots_of_keyspaces() {
     let (world, _) = asked_by(PROTOCOL_MAX);
     assert_eq!(world.protocol.slot_map(), Some(spread()));
-}
-
-/// The server would refuse a request for slots, and its cluster has no spread keyspace.
-#[test]
-fn a_server_that_knows_no_slots_is_asked_for_the_map_alone() {
-    let (world, asked) = asked_by(Rules::SLOTS.number() - 1);
-    assert!(asked.body.is_empty());
-    let known = world.protocol.slot_map().expect("it gave one");
-    assert_eq!(known.map, spread().map);
-    assert_eq!(known.slots_of("orders"), Some(Slots::all_in(GROUP)));
-    assert_eq!(known.slots_of("others"), None);
 }

@@ -30,7 +30,6 @@ use margay_client::operator::{Deadline, PAUSE};
 use margay_engine::codes::Failure;
 use margay_engine::limits::BACKUP_PIN_TIMEOUT_NS;
 use margay_types::{GroupId, Index, NodeId};
-use margay_wire::Refusal;
 use margay_wire::admin::Keyspace;
 use margay_wire::admin::backup::{BackupAnswer, HoldAction, HoldAnswer, HoldStage};
 use std::collections::BTreeMap;
@@ -280,15 +279,6 @@ impl Readiness {
         let mut readiness = Self::default();
         for reply in replies {
             let node = reply.node;
-            if reply
-                .answer
-                .as_ref()
-                .is_err_and(|it| it.refusal() == Some(&Refusal::BadRequest))
-            {
-                return Err(Obstacle::Persistent(format!(
-                    "node {node} runs a version that cannot hold its groups"
-                )));
-            }
             for (group, stage) in stages(reply).unwrap_or_default() {
                 if matches!(stage, HoldStage::Stopped | HoldStage::NoRoom) {
                     return Err(obstacle(node, group, &stage));

@@ -504,14 +504,6 @@ fn unexpected_answer_text(answer: Result<BackupAnswer, OperatorError>) -> String
     match answer {
         Ok(BackupAnswer::Ended(reason)) => reason,
         Ok(_) => "a node has answered another question".to_owned(),
-        Err(OperatorError::Refused {
-            address,
-            refusal: Refusal::BadRequest,
-        }) => {
-            format!(
-                "{address} runs a version without backups: upgrade it, or stop it and use --data"
-            )
-        }
         Err(error) => error.to_string(),
     }
 }

@@ -15,7 +15,6 @@ use crate::terminal::{Console, Globals, counted, refused};
 use margay_engine::codes::{Code, Failure, program};
 use margay_engine::limits::REPLICAS_DEFAULT;
 use margay_types::{GroupId, Rules};
-use margay_wire::Refusal;
 use margay_wire::admin::backup::{KeyspaceRestore, KeyspaceRestored};
 use margay_wire::admin::{
     ChangeRequest, Intent, Keyspace, KeyspaceCreate, KeyspaceCreated, KeyspaceRefusal, Order,
@@ -127,7 +126,7 @@ impl RestoreJob {
         let oldest = outlines()
             .map(|it| it.version_oldest)
             .fold(*machine_version, u32::min);
-        let rules = outlines().map(|it| it.rules).fold(Rules::FIRST, Rules::max);
+        let rules = outlines().map(|it| it.rules).fold(Rules::FLOOR, Rules::max);
         if let Some(in_force) = offers.rules_in_force().filter(|it| *it < rules) {
             return Err(self.old_cluster_failure(rules).with("in force", in_force));
         }
@@ -186,9 +185,6 @@ impl RestoreJob {
                 "no versions and fences are left above those of the backup and of this cluster",
             )),
             Ok(KeyspaceRestored::Possible | _) => Ok(None),
-            Err(error) if error.refusal() == Some(&Refusal::BadRequest) => {
-                Err(self.old_cluster_failure(Rules::RESTORING))
-            }
             Err(error) => Err(endpoint_failure(error)),
         }
     }
@@ -206,7 +202,7 @@ impl RestoreJob {
             Some(existing) => Some(existing),
             None => self.send_request(&nodes.globals, Intent::Begin)?,
         };
-        let keyspace = keyspace.ok_or_else(|| self.old_cluster_failure(Rules::RESTORING))?;
+        let keyspace = keyspace.ok_or_else(|| self.old_cluster_failure(Rules::FLOOR))?;
         nodes.refresh();
         let sources = keyspace.groups.iter().zip(&self.sources);
         let groups: Vec<(GroupId, &Source)> = sources

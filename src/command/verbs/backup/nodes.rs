@@ -323,7 +323,7 @@ fn identity_timeout(globals: &Globals) -> Duration {
 fn without_stale_nodes(globals: &Globals) -> Result<(Globals, Option<Map>), Failure> {
     let (addresses, timeout) = (globals.addresses(), identity_timeout(globals));
     let history_at = |address: &String| {
-        let known = fetch_table(address, Deadline::after(timeout)).ok()??;
+        let known = fetch_table(address, Deadline::after(timeout)).ok()?;
         Some((address.clone(), known.table.revision.history))
     };
     let histories: Vec<(String, History)> = in_parallel(&addresses, history_at)

@@ -10,17 +10,13 @@
 //!
 //! All attempts claim nodes in the order of their incarnations (the ids of their data directories). As with ordered
 //! locks, this prevents a deadlock between attempts.
-//!
-//! A node of an older version, which does not support claims, answers `BadRequest`. Such a node is formed without a
-//! claim.
 
 use super::candidate::{Candidate, ask_with_retries};
 use super::conflict::{ForeignNode, conflict_failure};
 use crate::cluster::{AddressSource, in_parallel, operator_failure};
 use crate::terminal::refused;
-use margay_client::operator::{Claim, Claimed, Deadline, OperatorError, PAUSE};
+use margay_client::operator::{Claim, Claimed, Deadline, PAUSE};
 use margay_engine::codes::{Code, Failure};
-use margay_wire::Refusal;
 use margay_wire::genesis::Genesis;
 use std::time::Duration;
 
@@ -120,10 +116,6 @@ fn claim_each(
             Ok(Claimed::NotAGenesis { reason }) => {
                 return Err(refused(reason, "use the binary of the nodes' version"));
             }
-            Err(OperatorError::Refused {
-                refusal: Refusal::BadRequest,
-                ..
-            }) => {}
             Err(error) => return Err(operator_failure(error, AddressSource::NodesOption)),
         }
     }

@@ -8,8 +8,8 @@
 //!   formatted data directories.
 //! * A majority: both clusters may be in use, and the operator must choose between them.
 //!
-//! The last two cases can arise from concurrent bootstraps. A bootstrap normally reserves its nodes first, but nodes of
-//! older versions cannot be reserved.
+//! The last two cases can arise from concurrent bootstraps. A bootstrap reserves its nodes first, but only for a
+//! limited time.
 
 use super::candidate::Candidate;
 use crate::cluster::node_names;

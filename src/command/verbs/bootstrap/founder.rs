@@ -15,13 +15,13 @@
 
 use super::candidate::Candidate;
 use super::{Bootstrap, claim_and_form, require_blank_or_same, require_distinct};
-use crate::cluster::service_state::ask_service_state;
 use crate::cluster::{AddressSource, in_parallel, operator_failure};
 use crate::terminal::{Console, argument_value, refused};
 use margay_client::operator::{Deadline, node_info};
 use margay_engine::codes::{Code, Failure};
 use margay_node::config::FoundingConfig;
 use margay_types::Incarnation;
+use margay_wire::admin::ServiceStateRequest;
 use margay_wire::admin::{Formation, MapNode, MapRequest, ServiceState};
 use std::time::Duration;
 
@@ -132,7 +132,9 @@ impl Founder {
         candidate: &Candidate<'_>,
         deadline: Deadline,
     ) -> Result<ServiceState, Failure> {
-        let state = ask_service_state(&mut candidate.connection(), deadline);
+        let state = candidate
+            .connection()
+            .ask(&ServiceStateRequest::default(), deadline);
         let state = state.map_err(|error| operator_failure(error, AddressSource::NodesOption))?;
         let (node, settings) = (refused::node(candidate.endpoint), &state.services);
         if let Some(cluster) = &state.contacted_by {

@@ -294,7 +294,7 @@ fn choose_rules(candidates: &[Candidate<'_>], genesis: &Genesis) -> Rules {
         .iter()
         .map(|candidate| candidate.newest_supported)
         .min();
-    let newest_common = newest_common.unwrap_or(Rules::FIRST).min(Rules::NEWEST);
+    let newest_common = newest_common.unwrap_or(Rules::FLOOR).min(Rules::NEWEST);
     let is_accepted = |rules: &Rules| {
         let cluster = genesis.clone().with_rules(*rules).cluster_id();
         let is_member = |formation: &Formation| match formation {

@@ -111,12 +111,6 @@ impl Create {
         let (keyspace, existed) = match answer {
             KeyspaceCreated::Created(keyspace) => (keyspace, false),
             KeyspaceCreated::Existed(keyspace) => (keyspace, true),
-            KeyspaceCreated::Refused(KeyspaceRefusal::UnknownMachine)
-                if offers.needs_newer_rules(&self.machine, &globals.addresses()) =>
-            {
-                let feature = format!("`{}` keeps entries, and that", self.machine);
-                return Err(self.rules_needed(&feature, Rules::KEEPING));
-            }
             KeyspaceCreated::Refused(refusal) => {
                 return Err(self.refused(&refusal, &offers, globals));
             }
@@ -138,7 +132,7 @@ impl Create {
             console.note("warning: a group of two replicas stops when either fails; three survive the loss of one");
         }
         if !existed && self.replicas.is_none() && map.nodes.len() < REPLICAS_DEFAULT.into() {
-            console.note(&self.growth_note(&offers));
+            console.note(&Self::growth_note());
         }
         if !existed && self.machine != "kv" && map.nodes.iter().any(|it| it.shards > 1) {
             let map = read_map(globals).ok();
@@ -159,15 +153,10 @@ impl Create {
 
     /// Returns a note for a keyspace that starts with fewer replicas than the default, because there are too few nodes.
     /// The note says how the keyspace gets the remaining replicas.
-    fn growth_note(&self, offers: &MachineOffers<'_>) -> String {
-        let how = match offers.rules_in_force() >= Some(Rules::GROWTH) {
-            true => format!("it grows to {REPLICAS_DEFAULT} as nodes join"),
-            false => program::rename_commands(&format!(
-                "after nodes have joined: margay keyspace alter {} --replicas {REPLICAS_DEFAULT}",
-                self.name
-            )),
-        };
-        format!("note: the keyspace has one replica per node; {how}")
+    fn growth_note() -> String {
+        format!(
+            "note: the keyspace has one replica per node; it grows to {REPLICAS_DEFAULT} as nodes join"
+        )
     }
 
     /// Checks that the nodes have enough memory and disk space for the new groups. The check is skipped for a few

@@ -5,14 +5,12 @@
 
 use super::options;
 use crate::cluster::keyspaces::find_keyspace;
-use crate::cluster::{
-    CapacityNeeds, LeaderError, Usage, ask_leader, attempts, in_parallel, read_map,
-};
+use crate::cluster::{CapacityNeeds, Usage, ask_leader, attempts, in_parallel, read_map};
 use crate::terminal::{Console, Globals, refused};
 use margay_engine::codes::{Code, Failure};
 use margay_json::Catalog;
 use margay_machine::Registry;
-use margay_types::{GroupId, Rules};
+use margay_types::GroupId;
 use margay_wire::admin::{
     GroupOptions, Keyspace, KeyspaceCreate, Map, OptionsChange, OptionsRequest,
 };
@@ -194,11 +192,6 @@ pub(super) fn request_options(
                 .because(reason)
                 .with("changed", "nothing")
         }),
-        Err(LeaderError::NotUnderstood) => Err(refused::because(format!(
-            "options can change from rules {} on",
-            Rules::TRUST
-        ))
-        .remedy("run the new version on all nodes, then: margay upgrade finalize")),
         Err(error) => Err(error.into()),
     }
 }

@@ -21,7 +21,6 @@ use margay_engine::codes::Exit;
 use margay_json::Catalog;
 use margay_resources::options::named_options;
 use margay_types::GroupId;
-use margay_wire::Refusal;
 use margay_wire::admin::OptionsRequest;
 use margay_wire::admin::{Keyspace, KeyspaceDetails, KeyspaceDetailsRequest, SLOT_COUNT, Slots};
 use serde::Serialize;
@@ -43,7 +42,7 @@ struct Report {
     machine_version: u32,
     /// The options by name. Null if this binary cannot decode them, or if the nodes did not report them.
     options: Option<Value>,
-    /// The encoded options, in hexadecimal. Null if the nodes run a version that is too old to report them.
+    /// The encoded options, in hexadecimal. Null if they could not be fetched.
     options_hex: Option<String>,
     /// Whether the keyspace's keys are spread over several groups.
     spread: bool,
@@ -134,22 +133,19 @@ impl Show {
     }
 
     /// Fetches the details of the keyspace, which include the options with which it was created. Returns `None` if the
-    /// keyspace does not exist, or if the nodes run a version that is too old to report them.
+    /// keyspace does not exist.
     fn details(
         &self,
         endpoints: &[String],
         deadline: Deadline,
     ) -> Result<Option<KeyspaceDetails>, OperatorError> {
         let name = self.name.clone();
-        match ask_cluster(endpoints, &KeyspaceDetailsRequest { name }, deadline) {
-            Err(error) if error.refusal() == Some(&Refusal::BadRequest) => Ok(None),
-            answer => answer,
-        }
+        ask_cluster(endpoints, &KeyspaceDetailsRequest { name }, deadline)
     }
 }
 
 /// Fetches the current options from the leader of the first group. Returns `None` if the group has no leader, or if the
-/// request fails, for example because the leader's version is too old.
+/// request fails.
 fn fetch_options(
     globals: &Globals,
     snapshot: &ClusterSnapshot,

@@ -25,9 +25,7 @@ use margay_client::input::Endpoint;
 use margay_client::operator::ask_cluster;
 use margay_engine::admin::recovery::newest_table;
 use margay_engine::codes::{Exit, Failure};
-use margay_wire::admin::{
-    AddressesSet, KnownNodes, NodeAddress, NodeChange, NodeRefusal, NodeRow, NodeTable,
-};
+use margay_wire::admin::{AddressesSet, KnownNodes, NodeAddress, NodeChange, NodeRow, NodeTable};
 use serde::Serialize;
 
 /// Tell the cluster that a node runs at another address, or that all do
@@ -140,7 +138,7 @@ impl Move {
     ) -> Result<LocatedNode, Failure> {
         let info = fetch_node_info(globals, &address)?;
         // The identity of the node that answers at `address`, and its own copy of the table of nodes.
-        let known = fetch_known_nodes(globals, &address)?;
+        let known = fetch_table(&address, globals.deadline())?;
         // Use the new address as an endpoint too. The moved node may be the leader of group 0, and the other nodes know
         // only its old address.
         let mut endpoints = globals.addresses();
@@ -187,7 +185,7 @@ impl Move {
         // For each address, the identity of the node that answers there, and its own copy of the table of nodes.
         let known = in_parallel(&all, |address| {
             require_expected_cluster(globals, address, &fetch_node_info(globals, address)?)?;
-            fetch_known_nodes(globals, address)
+            fetch_table(address, globals.deadline())
         });
         let known: Vec<KnownNodes> = known.into_iter().collect::<Result<_, _>>()?;
         let table = newest_table(&known);
@@ -232,19 +230,13 @@ impl Move {
     }
 }
 
-/// Fetches the incarnation and cluster id of the node at `address`, together with that node's copy of the node table.
-fn fetch_known_nodes(globals: &Globals, address: &str) -> Result<KnownNodes, Failure> {
-    let known = fetch_table(address, globals.deadline())?;
-    known.ok_or_else(|| refusal_failure(&NodeRefusal::RulesNeeded))
-}
-
 /// Returns whether the node that sent `known` is in the cluster of `--endpoints`. That cluster's id is taken from the
 /// first endpoint that answers with one.
 fn is_same_cluster(globals: &Globals, known: &KnownNodes) -> bool {
     let endpoints = globals.addresses();
     let mut answers = endpoints
         .iter()
-        .filter_map(|it| fetch_known_nodes(globals, it).ok());
+        .filter_map(|it| fetch_table(it, globals.deadline()).ok());
     let first = answers.find(|it| !it.cluster.is_zero());
     first.is_some_and(|it| it.cluster == known.cluster)
 }

@@ -118,7 +118,7 @@ pub(super) fn wait_for_row(
     }
     let reason = match fetch_table(&row.address, Deadline::after(PROBE_TIMEOUT)) {
         Err(_) => format!("it is still {transient}, and does not answer"),
-        Ok(known) => match known.and_then(|known| known.held_count) {
+        Ok(known) => match known.held_count {
             Some(count @ 1..) => {
                 format!("it still holds {}", counted(count as usize, "replica"))
             }
@@ -131,11 +131,9 @@ pub(super) fn wait_for_row(
         .remedy("margay health   shows what it waits for"))
 }
 
-/// Fetches the node table from the leader of the cluster's metadata group. Fails with `RulesNeeded` if the cluster's
-/// version is below 6, the version that introduced the table.
+/// Fetches the node table from the leader of the cluster's metadata group.
 pub(super) fn table(endpoints: &[String], globals: &Globals) -> Result<NodeTable, Failure> {
-    let table = leader_table(endpoints, globals.deadline())?;
-    table.ok_or_else(|| refusal_failure(&NodeRefusal::RulesNeeded))
+    leader_table(endpoints, globals.deadline())
 }
 
 /// Asks the cluster to make a change to the node table, or only to plan the change if `dry_run` is set.

@@ -155,9 +155,9 @@ pub(super) fn require_compatible_binary(
     let cluster =
         ask_cluster(&globals.addresses(), &request, deadline).map_err(endpoint_failure)?;
     let new = fetch_table(address, deadline)?;
-    let missing = match new.filter(|new| new.rules_newest >= cluster.rules_in_force) {
-        Some(new) => missing_machine(map, &cluster, &new.machines),
-        None => Some(format!("the rules of version {}", cluster.rules_in_force)),
+    let missing = match new.rules_newest >= cluster.rules_in_force {
+        true => missing_machine(map, &cluster, &new.machines),
+        false => Some(format!("the rules of version {}", cluster.rules_in_force)),
     };
     let Some(missing) = missing else {
         return Ok(());

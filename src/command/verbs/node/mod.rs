@@ -106,7 +106,7 @@ impl List {
             .collect();
         let deadline = globals.deadline();
         let node_tables = in_parallel(&up_addresses, |address| fetch_table(address, deadline));
-        let node_tables: Vec<_> = node_tables.into_iter().flatten().flatten().collect();
+        let node_tables: Vec<_> = node_tables.into_iter().flatten().collect();
         console.result(
             &Report::new(Overview::new(&snapshot), &newest_table(&node_tables)),
             text,

@@ -16,7 +16,6 @@ use crate::terminal::{Globals, counted};
 use margay_client::operator::{Deadline, PAUSE, ask, ask_cluster};
 use margay_engine::codes::{Code, Failure};
 use margay_types::{GroupId, NodeId};
-use margay_wire::Refusal;
 use margay_wire::admin::{ConfirmedMove, MovesConfirm, NodeRow, NodeTable, StatusRequest};
 use std::slice::from_ref;
 use std::time::Duration;
@@ -160,10 +159,8 @@ fn adopt_count(globals: &Globals, row: &NodeRow) -> Result<Option<ConfirmedMove>
         Ok(Some(_)) => Failure::new(Code::NodeNotDone)
             .with("node", &row.address)
             .with("reason", "it was restarted meanwhile"),
-        Err(error) if error.refusal() != Some(&Refusal::BadRequest) => {
-            operator_failure(error, AddressSource::Positional)
-        }
-        Ok(None) | Err(_) => return Ok(None),
+        Err(error) => operator_failure(error, AddressSource::Positional),
+        Ok(None) => return Ok(None),
     };
     Err(failure
         .with("done", "the cluster has the new address")

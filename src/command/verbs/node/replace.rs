@@ -321,9 +321,9 @@ fn with_stuck_reason(globals: &Globals, old: &MapNode, failure: Failure) -> Fail
 /// leader, this needs no quorum.
 fn fetch_any_table(globals: &Globals, map: &Map) -> Option<NodeTable> {
     let endpoints = globals.addresses();
-    let mut known = endpoints.iter().filter_map(|address| {
-        fetch_table(address, globals.deadline().share(endpoints.len())).ok()?
-    });
+    let mut known = endpoints
+        .iter()
+        .filter_map(|address| fetch_table(address, globals.deadline().share(endpoints.len())).ok());
     Some(known.find(|known| known.cluster == map.cluster)?.table)
 }
 

@@ -96,7 +96,7 @@ impl StopCheck {
         let mut groups = quorum_losses([&first, &first], &logs, &nodes, &commits);
         // Take a second sample in two cases:
         // * A group would lose its quorum, and has a voter that does not count. That voter may only be slightly behind.
-        // * A node sent no `LogsReport`, for example because it is too old. A full log can look free for a moment.
+        // * A node sent no `LogsReport`. A full log can look free for a moment.
         //   Without the report, which would reveal that, a second sample is another chance to notice the full log.
         if logs.len() < first.up().count() || groups.iter().any(|it| !it.lacking.is_empty()) {
             std::thread::sleep(SAMPLE_PAUSE);

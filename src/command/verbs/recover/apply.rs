@@ -11,7 +11,7 @@
 //!    It then checks that the choices still hold.
 //! 3. It recovers group 0, which holds the cluster's metadata, if that group is among the chosen ones.
 //! 4. It *gives up* the nodes named by `--lost`: it records in group 0 that they must not return with their data. This
-//!    step is skipped if group 0 has no quorum, or if the cluster's version is too old.
+//!    step is skipped if group 0 has no quorum.
 //! 5. It recovers the other groups.
 
 use super::lost_nodes::{require_disconnected, require_no_other_loss, warn_of_losses};
@@ -374,11 +374,6 @@ fn unconfirmed_failure(
     }
     if !lost.is_empty() {
         failure = failure.with("would give up", nodes.labels(lost));
-    }
-    if nodes::has_old_rules(nodes, runner.deadline()) {
-        let rules =
-            "the rules in force set nothing aside: copy the directories of the survivors first";
-        failure = failure.with("beware", rules);
     }
     failure
         .with("then", "what only the other nodes have is lost for good")

@@ -9,11 +9,9 @@ use crate::terminal::Globals;
 use margay_client::operator::{Deadline, OperatorError, PAUSE, ask, ask_cluster};
 use margay_engine::admin::recovery::Nodes;
 use margay_engine::codes::{Code, Failure};
-use margay_types::{GroupId, NodeId, Rules};
+use margay_types::{GroupId, NodeId};
 use margay_wire::Refusal;
-use margay_wire::admin::{
-    Map, MapRequest, NodeInfoRequest, ReplicaRole, StatusRequest, UpgradeRequest,
-};
+use margay_wire::admin::{Map, MapRequest, NodeInfoRequest, ReplicaRole, StatusRequest};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -61,7 +59,7 @@ pub(super) fn find(globals: &Globals) -> Result<Nodes, Failure> {
                 Ok(info) => info,
                 Err(error) => return tls_failure(error).map(Err),
             };
-            let table = fetch_table(address, node_deadline).ok().flatten();
+            let table = fetch_table(address, node_deadline).ok();
             let map = fetch_map(address, node_deadline, globals.timeout());
             Some(map.map(|map| (address.clone(), info, map, table)))
         });
@@ -144,18 +142,6 @@ pub(super) fn find_after_creations(globals: &Globals) -> Result<Nodes, Failure> 
         );
     }
     Ok(nodes)
-}
-
-/// Returns whether a recovery would erase the replicas that it does not choose, instead of leaving them on disk. It
-/// does so if the cluster's feature version (its *rules*) is older than `Rules::MEMBERS`. Also returns `true` if no
-/// node reports its rules.
-pub(super) fn has_old_rules(nodes: &Nodes, deadline: Deadline) -> bool {
-    let request = UpgradeRequest { raise: None };
-    let mut answers = nodes
-        .up
-        .values()
-        .filter_map(|at| ask(at, &request, deadline).ok());
-    !answers.any(|it| it.rules_in_force >= Rules::MEMBERS)
 }
 
 /// Returns the id of the node that the operator has named by number or by address.

@@ -11,8 +11,7 @@ use margay_engine::admin::recovery::{Nodes, refused};
 use margay_engine::codes::{Code, Failure};
 use margay_types::{Ballot, GroupId, NodeId, Rules, Stamp};
 use margay_wire::admin::{
-    RecoveryAction, RecoveryAnswer, RecoveryPromise, RecoveryStep, ReplicaRecover,
-    ReplicaRecovered, Run,
+    RecoveryAction, RecoveryAnswer, RecoveryPromise, RecoveryStep, ReplicaRecovered, Run,
 };
 use margay_wire::refusal::Refusal;
 use std::hash::{BuildHasher, RandomState};
@@ -67,8 +66,7 @@ impl<'a> Runner<'a> {
     }
 
     /// Asks all reachable nodes to promise this runner's ballot. Returns the highest ballot that any of them has
-    /// promised, to this run or to another. A runner without a ballot uses this to learn that highest ballot. A node
-    /// that is too old for ballots answers `BadRequest`, and is ignored.
+    /// promised, to this run or to another. A runner without a ballot uses this to learn that highest ballot.
     fn request_promises(&self) -> Result<Ballot, Failure> {
         let addresses: Vec<&String> = self.nodes.up.values().collect();
         let (request, deadline) = (RecoveryPromise(self.run), self.deadline());
@@ -78,13 +76,11 @@ impl<'a> Runner<'a> {
         let mut answers = answers.into_iter();
         answers.try_fold(Ballot::default(), |greatest, answer| match answer {
             Ok(promised) => Ok(greatest.max(promised)),
-            Err(error) if error.refusal() == Some(&Refusal::BadRequest) => Ok(greatest),
             Err(error) => Err(endpoint_failure(error)),
         })
     }
 
-    /// Sends `action` to the replica of `group` at `address`, and retries while the node is not ready. If the node is
-    /// too old for ballots, a `RecoveryAction::Step` is sent again as a `ReplicaRecover` request, which has no ballot.
+    /// Sends `action` to the replica of `group` at `address`, and retries while the node is not ready.
     ///
     /// `stamp` distinguishes groups with the same id. Such groups can exist after a recovery of group 0, which assigns
     /// the ids.
@@ -96,25 +92,7 @@ impl<'a> Runner<'a> {
         action: RecoveryAction,
     ) -> Result<RecoveryAnswer, OperatorError> {
         let request = RecoveryStep::new(self.run, (group, stamp), action);
-        match (ask_with_retries(address, &request, self.deadline()), action) {
-            (Err(error), RecoveryAction::Step(step))
-                if error.refusal() == Some(&Refusal::BadRequest) =>
-            {
-                let answer =
-                    ask_with_retries(address, &ReplicaRecover { group, step }, self.deadline())?;
-                Ok(match answer {
-                    ReplicaRecovered::Found(it) => RecoveryAnswer::Found(Box::new(it.into())),
-                    other @ (ReplicaRecovered::NoReplica
-                    | ReplicaRecovered::Done
-                    | ReplicaRecovered::Led
-                    | ReplicaRecovered::Changed(_)
-                    | ReplicaRecovered::TooDamaged
-                    | ReplicaRecovered::NoVote
-                    | ReplicaRecovered::RulesNeeded(_)) => RecoveryAnswer::Step(other),
-                })
-            }
-            (answer, _) => answer,
-        }
+        ask_with_retries(address, &request, self.deadline())
     }
 
     /// Sends `action` to the replica on `node`. Retries, until the timeout, while the node is not ready or the replica

@@ -16,12 +16,10 @@ use margay_client::operator::ask_cluster;
 use margay_engine::codes::Failure;
 use margay_types::{GroupId, NodeId};
 use margay_wire::admin::GroupsCountOn;
-use margay_wire::refusal::Refusal;
 
 /// Updates group 0 after a recovery, and records the `lost` nodes there.
 ///
-/// Records nothing if group 0 has no quorum, or if the cluster's feature version (its *rules*) is too old. If there are
-/// `lost` nodes, a note then says that they are not yet barred.
+/// Records nothing if group 0 has no quorum. If there are `lost` nodes, a note then says that they are not yet barred.
 ///
 /// # Errors
 /// Fails if a request fails. It may then be unknown whether group 0 has committed the change.
@@ -52,10 +50,6 @@ pub(super) fn record_recovery(
         Ok(()) => {
             let lost = nodes.incarnations_of(lost);
             merge_tables(&addresses, &nodes.tables, &lost, runner.deadline()).map(drop)
-        }
-        Err(error) if error.refusal() == Some(&Refusal::BadRequest) => {
-            note_unrecorded("the rules in force are older than version 6");
-            Ok(())
         }
         Err(error) => Err(unknown_outcome(GroupId::SYSTEM, "its leader", &error)),
     }

@@ -111,9 +111,7 @@ fn send_table(address: &str, copy: &KnownNodes, table: NodeTable) -> Result<(), 
     let answer = Hello::decode(&answer)?;
     if answer.refusal == Some(Code::UnknownPeer) {
         let mut frame = NodeMessage::Table(table).frame();
-        if Checksums::are_known_by(&answer) {
-            Checksums::default().add(&mut frame);
-        }
+        Checksums::default().add(&mut frame);
         socket.write_all(&frame)?;
         // The copy sends its own table too. Closing with unread bytes would reset the connection.
         io::copy(&mut socket.take(FRAME_BYTES_MAX as u64), &mut io::sink())?;

@@ -33,7 +33,7 @@ use crate::local::identity::{self, fixed_shard_count};
 use crate::local::placement::contention_warning;
 use crate::local::settings::{self, SettingOptions};
 use crate::local::startup_wait::StartupTimeouts;
-use crate::local::{certificates, exposure, logging, ownership, runtime_failure};
+use crate::local::{certificates, exposure, logging, old_format, ownership, runtime_failure};
 use crate::terminal::{Console, Globals, Outcome, file_failure, version};
 use clap::Args;
 use margay_client::tls::{self, FileError, Tls};
@@ -200,6 +200,7 @@ impl PreparedNode {
         signals: Signals,
     ) -> Result<Self, Failure> {
         let foreign_files_note = require_formatted(&config.data)?;
+        old_format::require_upgraded(&config.data)?;
         let security = config.security.as_ref().map(load_security).transpose();
         let security = security.map_err(|error| file_failure(&error))?;
         let lock = DirectoryLock::acquire(&config.data).map_err(runtime_failure)?;

@@ -6,13 +6,8 @@ use crate::cluster::{ask_leader, read_map, require_known_group};
 use crate::terminal::{Console, Globals, Outcome, refused, time};
 use clap::Args;
 use margay_engine::codes::{Exit, Failure};
-use margay_types::Rules;
 use margay_wire::admin::{Map, SessionExpire, SessionListRequest, SessionRow};
 use serde::Serialize;
-
-/// The remedy to show if the cluster's feature version (its *rules*) is too old to expire sessions.
-const UPGRADE_REMEDY: &str =
-    "margay upgrade finalize   puts them in force once all nodes run the new version";
 
 /// End a session; its locks and items are free one session timeout later
 #[derive(Args, Debug)]
@@ -67,22 +62,12 @@ impl Expire {
         Ok(Exit::Done)
     }
 
-    /// Fetches the session from the leader of its group. Fails if the session is not open, or if the cluster version is
-    /// too old to expire sessions.
+    /// Fetches the session from the leader of its group. Fails if the session is not open.
     fn fetch_session(&self, globals: &Globals, map: &Map) -> Result<SessionRow, Failure> {
         let SessionName { group, session } = self.name;
         let request = SessionListRequest::new(group, session, 1);
         let page = ask_leader(globals, map, group, &request, globals.deadline())?;
         let refused = refused::about("session", self.name);
-        // The version `Rules::RESTORING` also added `session expire`, although it is named after another feature.
-        if page.rules < Rules::RESTORING {
-            return Err(refused
-                .because(format!(
-                    "this needs rules {}, but older ones are in force",
-                    Rules::RESTORING
-                ))
-                .remedy(UPGRADE_REMEDY));
-        }
         let found = page.sessions.into_iter().find(|it| it.session == session);
         found.ok_or_else(|| {
             refused

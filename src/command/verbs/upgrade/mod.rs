@@ -10,6 +10,7 @@
 //! * the version of each state machine ("machine" for short);
 //! * the *types* of each machine, which are its data types, identified by a fingerprint of their structure.
 
+mod directory;
 mod report;
 
 use crate::cluster::{
@@ -18,7 +19,7 @@ use crate::cluster::{
 };
 use crate::terminal::{Console, Globals, Outcome, refused};
 use clap::{Args, Subcommand};
-use margay_client::operator::{Deadline, PAUSE, ask, ask_cluster, locate, newest_rules};
+use margay_client::operator::{Deadline, PAUSE, ask, ask_cluster, locate};
 use margay_engine::codes::{Code, Exit, Failure};
 use margay_types::{NodeId, Rules};
 use margay_wire::admin::{
@@ -38,6 +39,7 @@ pub(crate) struct Upgrade {
 enum Verb {
     Status(Status),
     Finalize(Finalize),
+    Directory(directory::Directory),
 }
 
 /// Show which versions each node offers, and which are in force
@@ -64,8 +66,6 @@ struct NodeVersions {
 
 /// The reason why the versions of a node are unknown.
 enum UnavailableReason {
-    /// The node is too old to report its versions. Holds the newest rules that the node supports.
-    TooOld(Rules),
     /// The node does not answer, or refuses the request.
     Silent(Failure),
     /// The node was not asked, because the user named it in `--without`.
@@ -82,6 +82,11 @@ struct VersionSnapshot {
 }
 
 impl Upgrade {
+    /// Returns whether the subcommand contacts the cluster.
+    pub(super) const fn asks_cluster(&self) -> bool {
+        !matches!(self.verb, Verb::Directory(_))
+    }
+
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
         match &self.verb {
             Verb::Status(Status {}) => {
@@ -90,6 +95,7 @@ impl Upgrade {
                 Ok(Exit::Done)
             }
             Verb::Finalize(finalize) => finalize.execute(console, globals),
+            Verb::Directory(directory) => directory.execute(console, globals),
         }
     }
 }
@@ -151,12 +157,12 @@ impl VersionSnapshot {
     }
 
     /// Returns the newest rules that all nodes offer, apart from excluded nodes. A node that does not answer counts as
-    /// offering only `Rules::FIRST`, because it could come back with any binary.
+    /// offering only `Rules::FLOOR`, because it could come back with any binary.
     fn common_rules(&self) -> Rules {
         let offers = self
             .included_nodes()
-            .map(|reported| reported.offers().unwrap_or(Rules::FIRST));
-        offers.min().unwrap_or(Rules::FIRST)
+            .map(|reported| reported.offers().unwrap_or(Rules::FLOOR));
+        offers.min().unwrap_or(Rules::FLOOR)
     }
 
     /// Returns the nodes that block the upgrade: those that do not answer, and those that offer older rules than
@@ -170,12 +176,11 @@ impl VersionSnapshot {
     }
 
     /// Returns whether every node that is not excluded knows that `rules` are in force, and has upgraded all its Raft
-    /// groups. A node that is too old to report this only has to offer `rules`.
+    /// groups.
     fn all_upgraded_to(&self, rules: Rules) -> bool {
         self.included_nodes()
             .all(|reported| match &reported.versions {
                 Ok(versions) => versions.rules_in_force >= rules && versions.groups_behind == 0,
-                Err(UnavailableReason::TooOld(known)) => *known >= rules,
                 Err(UnavailableReason::Silent(_) | UnavailableReason::Excluded) => false,
             })
     }
@@ -187,7 +192,7 @@ impl VersionSnapshot {
             .iter()
             .filter_map(|reported| reported.versions.as_ref().ok());
         let rules = versions.map(|versions| versions.rules_in_force);
-        rules.max().unwrap_or(Rules::FIRST)
+        rules.max().unwrap_or(Rules::FLOOR)
     }
 
     /// Returns a report for each state machine that a keyspace uses.
@@ -201,7 +206,7 @@ impl VersionSnapshot {
         let offers = self.included_nodes().map(|reported| reported.machine(name));
         let offers: Option<Vec<&MachineOffer>> = offers.collect();
         let offers = offers.unwrap_or_default();
-        // Compare only the nodes that report versions. The other nodes are too old or do not answer, which the output
+        // Compare only the nodes that report versions. The other nodes do not answer, which the output
         // already shows in its table of nodes.
         let reporting = || {
             self.included_nodes()
@@ -244,9 +249,7 @@ impl VersionSnapshot {
             it.in_force >= it.offered && it.mismatch_text().is_none() && !it.has_new_types
         };
         let machines_current = machines.iter().all(is_up_to_date);
-        let waiting = self.logs.values().filter(|_| in_force < Rules::KEEPING);
         Report {
-            waiting_for_rules: waiting.flat_map(|it| it.keeping_machines.clone()).collect(),
             is_current: machines_current
                 && self.all_upgraded_to(offered)
                 && self.blockers().is_empty(),
@@ -261,11 +264,7 @@ impl VersionSnapshot {
 impl NodeVersions {
     /// Returns the newest rules that the node supports, or `None` if that is unknown.
     fn offers(&self) -> Option<Rules> {
-        match &self.versions {
-            Ok(versions) => Some(versions.rules_newest),
-            Err(UnavailableReason::TooOld(rules)) => Some(*rules),
-            Err(UnavailableReason::Silent(_) | UnavailableReason::Excluded) => None,
-        }
+        Some(self.versions.as_ref().ok()?.rules_newest)
     }
 
     /// Returns the versions of the machine `name` that the node supports. Returns `None` if the node lacks the machine,
@@ -277,13 +276,9 @@ impl NodeVersions {
 }
 
 fn versions_of(address: &str, deadline: Deadline) -> Result<Versions, UnavailableReason> {
-    let silent =
-        |error| UnavailableReason::Silent(operator_failure(error, AddressSource::NodesOption));
-    let newest = newest_rules(address, deadline).map_err(silent)?;
-    if newest == Rules::FIRST {
-        return Err(UnavailableReason::TooOld(newest));
-    }
-    ask(address, &UpgradeRequest::default(), deadline).map_err(silent)
+    ask(address, &UpgradeRequest::default(), deadline).map_err(|error| {
+        UnavailableReason::Silent(operator_failure(error, AddressSource::NodesOption))
+    })
 }
 
 fn report_node(reported: &NodeVersions) -> ReportNode {
@@ -300,11 +295,6 @@ fn report_node(reported: &NodeVersions) -> ReportNode {
             binary: Some(versions.binary.clone()),
             rules_newest: Some(versions.rules_newest.number()),
             groups_behind: Some(versions.groups_behind),
-            ..blank
-        },
-        Err(UnavailableReason::TooOld(rules)) => ReportNode {
-            rules_newest: Some(rules.number()),
-            reason: Some("its version knows no others".to_owned()),
             ..blank
         },
         Err(UnavailableReason::Silent(failure)) => ReportNode {

@@ -7,10 +7,8 @@
 //! * *Kept entries* are log entries that a machine keeps as part of its state. The output also calls them "live".
 
 use crate::terminal::table;
-use margay_engine::codes::program;
-use margay_types::{GroupId, Rules};
+use margay_types::GroupId;
 use serde::Serialize;
-use std::collections::BTreeSet;
 
 /// The versions of the cluster's nodes and state machines.
 #[derive(Serialize)]
@@ -22,8 +20,6 @@ pub(super) struct Report {
     pub(super) rules_offered: u16,
     pub(super) nodes: Vec<ReportNode>,
     pub(super) machines: Vec<ReportMachine>,
-    /// The machines that want to use kept entries but cannot yet, because the rules in force are too old.
-    pub(super) waiting_for_rules: BTreeSet<String>,
 }
 
 /// The versions of a node.
@@ -31,7 +27,7 @@ pub(super) struct Report {
 pub(super) struct ReportNode {
     pub(super) node: u16,
     pub(super) address: String,
-    /// The node's version of Margay. Null if the node does not answer, is too old to report it, or is excluded by
+    /// The node's version of Margay. Null if the node does not answer, or is excluded by
     /// `--without`.
     pub(super) binary: Option<String>,
     pub(super) rules_newest: Option<u16>,
@@ -160,16 +156,6 @@ pub(super) fn text(report: &Report) -> String {
                 .iter()
                 .map(|it| format!("warning: machine {}: {it}", machine.name)),
         );
-    }
-    if !report.waiting_for_rules.is_empty() {
-        let machines = Vec::from_iter(report.waiting_for_rules.iter().cloned()).join(", ");
-        let (rules, finalize_command) = (
-            Rules::KEEPING,
-            program::rename_commands("margay upgrade finalize"),
-        );
-        parts.push(format!(
-            "kept commands of {machines} are refused until rules {rules} are in force: {finalize_command}"
-        ));
     }
     parts.join("\n\n")
 }

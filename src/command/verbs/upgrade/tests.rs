@@ -82,20 +82,3 @@ fn the_oldest_version_of_a_live_entry_is_shown_with_its_group() {
         "{text}"
     );
 }
-
-#[test]
-fn kept_commands_that_wait_for_the_rules_are_told() {
-    let mut snapshot = snapshot([Some(1), Some(1)]);
-    let mut log = LogsReport::default();
-    log.keeping_machines.push("map".to_owned());
-    snapshot.logs.insert(NodeId::new(1), log);
-    assert!(!text(&snapshot.report()).contains("refused"));
-    for versions in snapshot.nodes.iter_mut().flat_map(|it| &mut it.versions) {
-        versions.rules_in_force = Rules::READERS;
-    }
-    let text = text(&snapshot.report());
-    assert!(
-        text.contains("kept commands of map are refused until rules 8"),
-        "{text}"
-    );
-}

@@ -9,8 +9,7 @@
 
 use margay_client::operator::{Deadline, Line, OperatorError, ask_cluster};
 use margay_types::{GroupId, NodeId};
-use margay_wire::Refusal;
-use margay_wire::admin::{Map, MapNode, MapRequest, ServiceStateRequest, ServicesRequest};
+use margay_wire::admin::{Map, MapNode, MapRequest, ServiceStateRequest};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::thread;
@@ -134,23 +133,9 @@ fn ask_door_url(
     keyspace: &str,
     deadline: Deadline,
 ) -> Result<Option<String>, OperatorError> {
-    let is_too_old = |error: &OperatorError| error.refusal() == Some(&Refusal::BadRequest);
-    let mut connection = Line::to(address.to_owned());
-    match connection.ask(&ServiceStateRequest::default(), deadline) {
-        Ok(state) => {
-            let has_same_store = state.door_keyspace.as_deref() == Some(keyspace);
-            Ok(state.services.door_url.filter(|_| has_same_store))
-        }
-        // Fall back to the older request. Version 0.1.2 answers it, but does not report its door's keyspace. Earlier
-        // versions refuse it too, and run no door.
-        Err(error) if is_too_old(&error) => {
-            match connection.ask(&ServicesRequest::default(), deadline) {
-                Err(error) if is_too_old(&error) => Ok(None),
-                services => Ok(services?.door_url),
-            }
-        }
-        Err(error) => Err(error),
-    }
+    let state = Line::to(address.to_owned()).ask(&ServiceStateRequest::default(), deadline)?;
+    let has_same_store = state.door_keyspace.as_deref() == Some(keyspace);
+    Ok(state.services.door_url.filter(|_| has_same_store))
 }
 
 /// Guesses the door URL of the node at `address`, assuming that it is configured like this door's node. The returned

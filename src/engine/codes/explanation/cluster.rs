@@ -12,8 +12,7 @@ pub(super) const NODE_NOT_BLANK: Explanation = Explanation {
               cluster answers at the address of a member.",
     danger: "None. A node never leaves its cluster for another one, because it would forget what it promised there.",
     done: "The bootstrap identified all nodes and reserved them for this attempt before it formed any. So nothing was \
-           changed anywhere, and if two attempts run at once, one fails as a whole. Nodes of older versions cannot be \
-           reserved; some may belong to the failed attempt now, and are named then.",
+           changed anywhere, and if two attempts run at once, one fails as a whole.",
     remedy: "Look at its cluster first: `margay status --endpoints NODE`. To complete an earlier attempt, repeat it \
              with the same name, nodes and order. A node that has lost its data gets its place back with `margay node \
              replace`, not with a bootstrap. Start over with an empty directory only on nodes for which the message \

@@ -54,6 +54,35 @@ pub(super) const NEWER_FORMAT: Explanation = Explanation {
     concerns: &["margay run", "data"],
 };
 
+pub(super) const OLDER_FORMAT: Explanation = Explanation {
+    meaning: "The cluster of this node last ran with a release before 0.1.3, or its upgrade to 0.1.3 was not \
+              finalized. This version opens such a directory whole, but cannot work with nodes of those releases, and \
+              they cannot open the directory afterwards.",
+    danger: "The node does not start. Upgraded alone, it could neither reach its peers nor go back.",
+    done: "Margay read the version in the manifest and changed nothing.",
+    remedy: "To stay available, upgrade all nodes to 0.1.3 and run its `margay upgrade finalize` first. Otherwise stop \
+             all nodes, copy their directories, run `margay upgrade directory` on each, and start them with this \
+             version.",
+    avoid: "Do not upgrade one directory while other nodes still run a release before 0.1.3.",
+    concerns: &[
+        "margay upgrade directory",
+        "margay upgrade finalize",
+        "data",
+        "M229",
+    ],
+};
+
+pub(super) const GROUP_UPGRADING: Explanation = Explanation {
+    meaning: "The group comes from an old release, or from a backup of one. Its leader appends one entry that raises \
+              its rules, which normally takes less than a second.",
+    danger: "Until that entry is applied, the group accepts no commands. No data is at risk.",
+    done: "The leader tries again several times a second, and may use the reserved space of its log.",
+    remedy: "If this lasts, look at the other problems in `margay health`. The entry needs a quorum, space in the \
+             logs, and a state machine that still accepts the group's options.",
+    avoid: "Do not use `margay recover apply` on the group: it has lost nothing.",
+    concerns: &["margay health", "margay upgrade directory", "M149", "M212"],
+};
+
 pub(super) const OTHER_CLUSTER: Explanation = Explanation {
     meaning: "The data directory belongs to another cluster than the one that this node should serve. This version \
               notices that when nodes connect to each other and reports it there as M402; it does not raise this \

@@ -13,7 +13,7 @@ use crate::limits::{AUDIT_REPEAT_NS, AUDIT_WAITING_MAX};
 use crate::shard::control::SystemGroup;
 use crate::shard::parts::{Environment, Outbox, PeerId, SiblingMessage, SiblingPayload};
 use crate::shard::replica::{ShardContext, journal};
-use margay_types::{Rules, ShardId};
+use margay_types::ShardId;
 use margay_wire::admin::audit::{
     AUDIT_PAGE_RECORDS, AUDIT_TEXT_BYTES_MAX, AuditAppend, AuditPage, AuditRecord, AuditRequest,
     AuditStored,
@@ -82,9 +82,9 @@ impl Audit {
     }
 
     /// Removes the records that group 0 has stored from the queue, and sends the oldest remaining ones to its leader.
-    /// Called periodically. Does nothing while the cluster's version (`Rules`) is too old to have an audit log.
+    /// Called periodically. A node that belongs to no cluster keeps its records.
     pub(crate) fn send<S: Environment>(&mut self, system: &mut SystemGroup<'_, S>) {
-        if self.waiting.is_empty() || system.context.rules() < Rules::ACCESS {
+        if self.waiting.is_empty() || system.context.cluster.is_zero() {
             return;
         }
         let mut query = AuditStored::default();
@@ -124,7 +124,7 @@ impl Audit {
     /// Returns whether this shard has records that it should still deliver to group 0 before the process stops.
     pub(crate) fn has_pending<S: Environment>(&self, context: &ShardContext<S>) -> bool {
         let has_records = !self.waiting.is_empty() || journal::has_commands_to_record(context);
-        has_records && context.facts.shard == ShardId::FIRST && context.rules() >= Rules::ACCESS
+        has_records && context.facts.shard == ShardId::FIRST && !context.cluster.is_zero()
     }
 
     /// Queues one record that says how many records were dropped, as soon as the queue has space for it.
@@ -148,7 +148,7 @@ pub(crate) fn on_peer_records<S: Environment>(system: &mut SystemGroup<'_, S>, b
 }
 
 fn propose_records<S: Environment>(system: &mut SystemGroup<'_, S>, append: &AuditAppend) {
-    if append.is_valid() && system.require_rules(Rules::ACCESS).is_ok() {
+    if append.is_valid() {
         // Ignore a failure: the node that has the records sends them again.
         let _ = system.propose(None, append);
     }
@@ -159,6 +159,6 @@ pub(crate) fn page<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     request: AuditRequest,
 ) -> Result<AuditPage, Refusal> {
-    system.require_rules(Rules::ACCESS)?;
+    system.require_leader()?;
     system.ask(&request)
 }

@@ -14,11 +14,12 @@
 use crate::shard::control::nodes::NodeTableCopy;
 use crate::shard::stored::recovery::{RecoveredReplicas, ReplicaError};
 use crate::storage::manifest::{ManifestFiles, ManifestKind};
+use crate::storage::node_manifest::format_of;
 use crate::storage::node_manifest::{LogListing, NodeManifest};
 use crate::storage::recovery::{self, Peers, RecoveryError, RecoveryOptions};
 use crate::storage::segment::log_directory;
 use crate::storage::{Disk, Log, LogOptions, StorageError, format_log};
-use margay_types::{BootId, ShardId};
+use margay_types::{BootId, Rules, ShardId};
 use std::io;
 use std::path::Path;
 
@@ -75,7 +76,8 @@ pub struct BootTarget<'a> {
 }
 
 /// Opens a formatted data directory for a new run of the server, and records the run's boot id in the node's manifest.
-/// The first run also creates a log for each shard.
+/// The first run also creates a log for each shard. The manifest gets at least the format of `Rules::FLOOR`, which any
+/// record may need. For a member of a cluster, the caller must have the operator's consent to that.
 ///
 /// # Errors
 /// Returns a [`BootError`] if the disk fails or is too small, if the manifest is unusable, or if the directory was
@@ -113,6 +115,7 @@ pub async fn prepare<D: Disk>(
         });
     }
     manifest.boot_id = process.boot_id;
+    files.raise_format(format_of(Rules::FLOOR));
     files.replace(manifest.encode()).await?;
     Ok(PreparedNode { manifest, files })
 }

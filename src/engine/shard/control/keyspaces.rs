@@ -4,41 +4,26 @@
 //! The leader of group 0 (the metadata group) checks a request against facts that only a running node has, such as
 //! which machines its binary contains and which nodes are reachable. It then proposes a command. The machine of group 0
 //! (`src/engine/admin/keyspace_creation.rs`) makes the final decision.
-//!
-//! Many checks depend on the *rules*: the cluster version that is in force. Constants such as `Rules::MEMBERS` name
-//! these versions. Until an upgrade is finalized, the older rules stay in force, and only their commands may be
-//! proposed.
 
 use crate::shard::control::SystemGroup;
-use crate::shard::control::changes::{self, Changes};
+use crate::shard::control::changes::Changes;
 use crate::shard::parts::{Clock, Environment, Requester};
 use crate::shard::replica::shapes::{fingerprint, is_in_force};
 use crate::shard::replica::{Groups, ShardContext};
 use margay_machine::Settings;
-use margay_types::{Ballot, GroupId, Rules};
+use margay_types::{Ballot, GroupId};
 use margay_wire::admin::backup::{KeyspaceRestore, KeyspaceRestored, RestorePlace};
 use margay_wire::admin::backup_times::{BackupFinished, BackupTimesRequest, LastBackup};
 use margay_wire::admin::placement::{KeyspacePlace, KeyspacePlaceSpread};
 use margay_wire::admin::system::{
-    CreateSpreadWithSettings, CreateWithSettings, Creations, Directory, InitialSettings,
-    MachinesRaise, SystemQuery,
+    CreateWithSettings, Creations, Directory, InitialSettings, MachinesRaise, SystemQuery,
 };
 use margay_wire::admin::{
-    Intent, KeyspaceCreate, KeyspaceCreateSpread, KeyspaceCreated, KeyspaceDelete, KeyspaceDeleted,
-    KeyspaceDetails, KeyspaceDetailsRequest, KeyspaceList, KeyspaceListRequest, KeyspaceRefusal,
-    Spread, SpreadCreated,
+    Intent, KeyspaceCreate, KeyspaceCreateSpread, KeyspaceCreated, KeyspaceDelete, KeyspaceDetails,
+    KeyspaceDetailsRequest, KeyspaceList, KeyspaceListRequest, KeyspaceRefusal, Spread,
+    SpreadCreated,
 };
 use margay_wire::refusal::Refusal;
-
-/// The command that is proposed to create a keyspace.
-enum CreationCommand {
-    /// The command names the members of each group, which this leader has chosen. It names none if the keyspace already
-    /// exists.
-    NodeReplacement(KeyspacePlace),
-    /// The command names no members, and the machine of group 0 puts each group on consecutive nodes. Used before
-    /// `Rules::MEMBERS`. `CreateWithSettings` ("to found a keyspace") holds the request and the groups' settings.
-    Consecutive(CreateWithSettings),
-}
 
 /// Proposes the creation of a keyspace to group 0. The answer is sent when the entry is applied, or at once if this
 /// node's own checks refuse the request.
@@ -49,19 +34,14 @@ pub(crate) fn create<S: Environment>(
     request: KeyspaceCreate,
 ) -> Result<(), Refusal> {
     match plan_creation(system, changes, request)? {
-        Ok(CreationCommand::NodeReplacement(command)) => system.propose(Some(to), &command),
-        Ok(CreationCommand::Consecutive(found)) if system.context.rules() == Rules::FIRST => {
-            system.propose(Some(to), &found.request)
-        }
-        Ok(CreationCommand::Consecutive(found)) => system.propose(Some(to), &found),
+        Ok(command) => system.propose(Some(to), &command),
         Err(refusal) => system
             .context
             .send_answer::<KeyspaceCreate>(to, &KeyspaceCreated::Refused(refusal)),
     }
 }
 
-/// Proposes the creation of a keyspace whose keys are spread over all its groups. Before `Rules::SLOTS`, the machine of
-/// group 0 does not know this command, so the request is answered with `RulesNeeded`.
+/// Proposes the creation of a keyspace whose keys are spread over all its groups.
 pub(crate) fn create_spread<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     changes: &mut Changes,
@@ -70,18 +50,9 @@ pub(crate) fn create_spread<S: Environment>(
 ) -> Result<(), Refusal> {
     let Spread::Even = spread;
     system.require_leader()?;
-    let answer = if system.context.rules() < Rules::SLOTS {
-        SpreadCreated::RulesNeeded(Rules::SLOTS)
-    } else {
-        match plan_creation(system, changes, request)? {
-            Ok(CreationCommand::NodeReplacement(command)) => {
-                return system.propose(Some(to), &KeyspacePlaceSpread(command));
-            }
-            Ok(CreationCommand::Consecutive(found)) => {
-                return system.propose(Some(to), &CreateSpreadWithSettings(found));
-            }
-            Err(refusal) => SpreadCreated::Answered(KeyspaceCreated::Refused(refusal)),
-        }
+    let answer = match plan_creation(system, changes, request)? {
+        Ok(command) => return system.propose(Some(to), &KeyspacePlaceSpread(command)),
+        Err(refusal) => SpreadCreated::Answered(KeyspaceCreated::Refused(refusal)),
     };
     system
         .context
@@ -105,9 +76,6 @@ pub(crate) fn restore<S: Environment>(
         system.ask(&restore)?,
         restored_settings(system.context, &restore.request),
     ) {
-        _ if system.context.rules() < Rules::RESTORING => {
-            KeyspaceRestored::RulesNeeded(Rules::RESTORING)
-        }
         (Some(answer), _) => answer,
         (None, Err(refusal)) => refused(refusal),
         (None, Ok(_)) if restore.intent != Intent::Begin => KeyspaceRestored::Possible,
@@ -146,43 +114,29 @@ fn restored_settings<S: Environment>(
         .ok_or(KeyspaceRefusal::BadOptions)
 }
 
-/// Proposes the deletion of a keyspace to group 0. The answer is sent when the entry is applied. Before
-/// `Rules::HEALING`, the request is answered with `RulesNeeded` instead.
+/// Proposes the deletion of a keyspace to group 0. The answer is sent when the entry is applied.
 pub(crate) fn delete<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     to: Requester,
     request: KeyspaceDelete,
 ) -> Result<(), Refusal> {
-    system.require_leader()?;
-    if system.context.rules() >= Rules::HEALING {
-        return system.propose(Some(to), &request);
-    }
-    let needed = KeyspaceDeleted::RulesNeeded(Rules::HEALING);
-    system.context.send_answer::<KeyspaceDelete>(to, &needed)
+    system.propose(Some(to), &request)
 }
 
-/// Validates a request for a new keyspace, and returns the command to propose. The inner error rejects the request, for
+/// Validates a request for a new keyspace, and returns the command to propose. It names the members of each group,
+/// unless the keyspace already exists. The inner error rejects the request, for
 /// example if the nodes cannot hold the groups, or if the name is taken by a keyspace with another number of replicas.
 /// The outer error means that this node cannot answer at present.
 fn plan_creation<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     changes: &mut Changes,
     request: KeyspaceCreate,
-) -> Result<Result<CreationCommand, KeyspaceRefusal>, Refusal> {
+) -> Result<Result<KeyspacePlace, KeyspaceRefusal>, Refusal> {
     let settings = match new_settings(system.context, &request) {
         Ok(settings) => settings,
         Err(refusal) => return Ok(Err(refusal)),
     };
     system.require_leader()?;
-    // Before `Rules::KEEPING`, refuse two kinds of machine. A machine that keeps log entries as part of its state would
-    // have its commands rejected. The machine `kv` is missing from older binaries, to which a node may still be rolled
-    // back.
-    let version = Settings::decode(&settings).map_or(1, |it| it.machine_version);
-    if system.context.rules() < Rules::KEEPING
-        && (request.machine == "kv" || system.context.registry.keeps(&request.machine, version))
-    {
-        return Ok(Err(KeyspaceRefusal::UnknownMachine));
-    }
     if exists_with_other_replica_count(system, changes, &request)? {
         return Ok(Err(KeyspaceRefusal::Exists));
     }
@@ -200,37 +154,11 @@ fn plan_creation<S: Environment>(
         }
         propose_shape_if_new(system, &request.machine)?;
     }
-    // Under `Rules::FIRST`, the machine of group 0 does not compare the options of an existing keyspace, so compare
-    // them here.
-    if system.context.rules() == Rules::FIRST
-        && existing.as_ref().is_some_and(|it| *it != request.options)
-    {
-        return Ok(Err(KeyspaceRefusal::Exists));
-    }
     let found = CreateWithSettings { request, settings };
-    if system.context.rules() >= Rules::MEMBERS {
-        return Ok(match existing {
-            Some(_) => Ok(CreationCommand::NodeReplacement(KeyspacePlace::new(
-                found,
-                Ballot::default(),
-            ))),
-            None => changes
-                .place_keyspace(system, found)?
-                .map(CreationCommand::NodeReplacement),
-        });
+    match existing {
+        Some(_) => Ok(Ok(KeyspacePlace::new(found, Ballot::default()))),
+        None => changes.place_keyspace(system, found),
     }
-    let log = &system.context.log;
-    // Estimate how many more groups the node can hold: the number that still fit into this shard's log, times the
-    // number of shards. The groups of a keyspace are spread evenly over the shards.
-    let free_slots =
-        (log.groups_max() - log.group_count()) * usize::from(system.context.facts.shard_count);
-    let max = u32::try_from(free_slots).unwrap_or(u32::MAX);
-    let checked = match existing {
-        Some(_) => Ok(()),
-        None if found.request.groups > max => Err(KeyspaceRefusal::BadGroupCount { max }),
-        None => changes::check_consecutive_placement(system, &found.request)?,
-    };
-    Ok(checked.map(|()| CreationCommand::Consecutive(found)))
 }
 
 /// Returns the encoded settings for the groups of a new keyspace: the machine version, and the options with their
@@ -245,12 +173,6 @@ fn new_settings<S: Environment>(
         .registry
         .versions(&request.machine)
         .map_err(unknown)?;
-    // From `Rules::TRUST` on, `offered` may exclude versions that the previous release lacks. Under older rules, any
-    // version in this binary is allowed, as it was in the releases that introduced those rules.
-    let newest = match context.rules() >= Rules::TRUST {
-        true => context.versions.offered(&request.machine, (oldest, newest)),
-        false => newest,
-    };
     let in_force = context.versions.version_of(&request.machine);
     // Choose the fallback for when no version is named or in force. Prefer the oldest version, because other nodes may
     // have an older binary. A client that knows the versions of all nodes can name a newer one.
@@ -295,11 +217,7 @@ fn exists_with_other_replica_count<S: Environment>(
     let Some(first) = first.copied().filter(|_| request.replicas != 0) else {
         return Ok(false);
     };
-    if system.context.rules() >= Rules::MEMBERS {
-        return Ok(changes.wanted_replicas(system, first)? != Some(request.replicas));
-    }
-    let group = directory.groups.iter().find(|group| group.group == first);
-    Ok(group.is_some_and(|group| group.members.len() != usize::from(request.replicas)))
+    Ok(changes.wanted_replicas(system, first)? != Some(request.replicas))
 }
 
 /// Returns all keyspaces. Only the leader of group 0 answers, so that the list contains a keyspace that was just
@@ -344,7 +262,7 @@ pub(crate) fn details<S: Environment>(
 }
 
 /// Returns the raw `options` bytes that are stored with the first group of a keyspace, or `None` if the keyspace does
-/// not exist. These bytes are the plain options of the machine only if the keyspace was created under `Rules::FIRST`.
+/// not exist. These bytes are the plain options of the machine only if the keyspace was created by the first release.
 fn stored_options<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     name: &str,
@@ -377,7 +295,6 @@ pub(crate) fn record_backup<S: Environment>(
     to: Requester,
     mut backup: BackupFinished,
 ) -> Result<(), Refusal> {
-    system.require_rules(Rules::TRUST)?;
     let now_seconds = system
         .context
         .clock
@@ -387,13 +304,10 @@ pub(crate) fn record_backup<S: Environment>(
     system.propose(Some(to), &backup)
 }
 
-/// Returns the time of the last backup of each keyspace. The list is empty if this shard has no replica of group 0, or
-/// if the rules are too old to record backups.
+/// Returns the time of the last backup of each keyspace. The list is empty if this shard has no replica of group 0.
 pub(crate) fn last_backups(groups: &Groups) -> Vec<LastBackup> {
-    let system = groups
+    groups
         .get(&GroupId::SYSTEM)
-        .filter(|it| it.machine.host.rules() >= Rules::TRUST);
-    system
         .and_then(|it| it.query_system_group(&BackupTimesRequest::default()).ok())
         .unwrap_or_default()
 }
@@ -402,16 +316,13 @@ pub(crate) fn last_backups(groups: &Groups) -> Vec<LastBackup> {
 /// binary. The fingerprint is stored in the table of machine versions, as a name with version 1. Called before a new
 /// keyspace is created.
 ///
-/// Does nothing before `Rules::TRUST`. Also does nothing if the machine has a version in force, if it has no
-/// fingerprint, or if this shape is already recorded.
+/// Does nothing if the machine has a version in force, if it has no fingerprint, or if this shape is already recorded.
 fn propose_shape_if_new<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     machine: &str,
 ) -> Result<(), Refusal> {
     let context = &*system.context;
-    let is_first = context.rules() >= Rules::TRUST
-        && context.versions.version_of(machine).is_none()
-        && !is_in_force(context, machine);
+    let is_first = context.versions.version_of(machine).is_none() && !is_in_force(context, machine);
     match fingerprint(&context.registry, machine).filter(|_| is_first) {
         Some(name) => system.propose(
             None,

@@ -15,7 +15,7 @@ use crate::shard::replica::{ColdResult, ShardContext};
 use crate::storage::Disk;
 use crate::storage::manifest::ManifestFiles;
 use crate::storage::node_manifest::{self, NodeManifest};
-use margay_types::{Index, Rules, Stamp, Ticks};
+use margay_types::{Index, Stamp, Ticks};
 use margay_wire::admin::Formation;
 use margay_wire::genesis::Genesis;
 
@@ -74,11 +74,9 @@ impl<D: Disk> Manifest<D> {
     /// Returns whether this is shard 0 of a node that once had a replica of group 0.
     ///
     /// A founder creates that replica before it becomes a member. A node that joins gets it later, and then copies the
-    /// genesis from it into the manifest. The first formats have no genesis, but they have only founders.
+    /// genesis from it into the manifest.
     pub(crate) fn has_had_system_replica(&self) -> bool {
-        let is_founder = |format| format < node_manifest::format_of(Rules::HEALING);
-        let has_had = |format| is_founder(format) || !self.current.genesis.is_empty();
-        !self.current.cluster.is_zero() && self.format().is_some_and(has_had)
+        self.can_write() && !self.current.cluster.is_zero() && !self.current.genesis.is_empty()
     }
 
     /// Returns the genesis of the cluster that this node is forming, if any.
@@ -116,8 +114,7 @@ impl<D: Disk> Manifest<D> {
         };
         let mut manifest = self.current.clone();
         change(&mut manifest);
-        if files.format() >= node_manifest::format_of(Rules::HEALING)
-            && manifest.genesis.is_empty()
+        if manifest.genesis.is_empty()
             && let Some(genesis) = self.encoded_genesis(system)
         {
             manifest.genesis = genesis;
@@ -185,13 +182,11 @@ impl<D: Disk> Manifest<D> {
     }
 
     /// Starts a write if the manifest lacks the genesis, or the latest list of replaced nodes. The node needs both to
-    /// find its peers when group 0 is unavailable. Does nothing if the format on disk is older than `Rules::HEALING`.
+    /// find its peers when group 0 is unavailable.
     pub(crate) fn persist_peers<S: Environment<Disk = D>>(&mut self, system: &SystemGroup<'_, S>) {
         let lacks_genesis =
             || self.current.genesis.is_empty() && self.encoded_genesis(system).is_some();
-        if system.context.format.covers(Rules::HEALING)
-            && (self.unwritten_replacements.is_some() || lacks_genesis())
-        {
+        if self.unwritten_replacements.is_some() || lacks_genesis() {
             self.try_write(system, |_| ());
         }
     }

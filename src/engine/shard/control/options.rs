@@ -8,7 +8,7 @@ use crate::shard::control::NOT_READY;
 use crate::shard::parts::Environment;
 use crate::shard::replica::{Group, ShardContext};
 use margay_raft::EntryKind;
-use margay_types::{GroupId, Rules};
+use margay_types::GroupId;
 use margay_wire::admin::{GroupOptions, OptionsAnswer, OptionsRequest};
 use margay_wire::refusal::Refusal;
 
@@ -34,14 +34,6 @@ pub(crate) fn handle_request<S: Environment>(
     else {
         return Ok(Ok(in_force));
     };
-    // Changing options needs the cluster version `Rules::TRUST`. The node learns the version from its replica of group
-    // 0 (the metadata group), which may be damaged. So also accept the version that this group has applied.
-    if context.rules().max(host.rules()) < Rules::TRUST {
-        return Ok(Err(format!(
-            "that needs rules {}; see `margay upgrade finalize`",
-            Rules::TRUST
-        )));
-    }
     if request.group == GroupId::SYSTEM || change.to.len() > OPTIONS_BYTES_MAX {
         return Err(Refusal::BadRequest);
     }
@@ -49,11 +41,7 @@ pub(crate) fn handle_request<S: Environment>(
         Ok(settings) => settings,
         Err(reason) => return Ok(Err(reason)),
     };
-    if !change.is_plan
-        && may_append
-        && host.rules() >= Rules::TRUST
-        && context.format.request(Rules::TRUST)
-    {
+    if !change.is_plan && may_append {
         leader.append_housekeeping(context, EntryKind::Settings, &settings);
     }
     Ok(Ok(in_force))

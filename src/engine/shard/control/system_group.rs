@@ -6,7 +6,7 @@ use crate::shard::parts::{Environment, Requester};
 use crate::shard::replica::{Group, Groups, ShardContext};
 use margay_machine::{CommandHeader, CommandView};
 use margay_raft::EntryKind;
-use margay_types::{GroupId, Index, Rules};
+use margay_types::{GroupId, Index};
 use margay_wire::admin::system::{SystemCommand, SystemQuery};
 use margay_wire::refusal::Refusal;
 
@@ -100,12 +100,5 @@ impl<'a, S: Environment> SystemGroup<'a, S> {
         Err(Refusal::NotReady {
             retry_after_ms: NOT_READY_RETRY_MS,
         })
-    }
-
-    /// Checks that this replica leads group 0, and that the group's cluster version (`Rules`) is at least `needed`.
-    pub(crate) fn require_rules(&mut self, needed: Rules) -> Result<(), Refusal> {
-        self.require_leader()?;
-        let rules = self.advance_and_get()?.0.machine.host.rules();
-        (rules >= needed).ok_or(Refusal::BadRequest)
     }
 }

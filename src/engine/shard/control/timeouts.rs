@@ -102,7 +102,7 @@ impl Timeouts {
                     && applied >= replica.last_index().max(group.leader_commit())
             }
         };
-        if !should_read || host.rules() < Rules::READERS {
+        if !should_read || host.rules() < Rules::FLOOR {
             return;
         }
         let Ok(list) = system.ask(&PlacementsRead::of(Vec::new())) else {
@@ -132,9 +132,7 @@ impl Timeouts {
         manifest: &mut Manifest<S::Disk>,
         settings: &mut TimingSettings,
     ) {
-        // Do nothing during a write of the manifest, or until the settings have been read. They are never read below
-        // the cluster version `Rules::READERS`, where leases do not rely on promises and the manifest must keep its old
-        // format.
+        // Do nothing during a write of the manifest, or until the settings have been read.
         let Some(stored) = manifest
             .durable_timeout()
             .filter(|_| self.last_read_at.is_some())

@@ -7,7 +7,7 @@
 //!
 //! After this shard has refused a process, the network layer *probes* the node's address to see which process answers
 //! there. The node's other processes are *known copies* from then on. A known copy is disconnected, and stays refused
-//! even while the real node is down for a restart. Such probes need cluster version 11 (`Rules::TRUST`).
+//! even while the real node is down for a restart.
 //!
 //! A process is *suspect* if its hello claims a move or a recovery that this node does not know, and the node that it
 //! claims to be was heard recently (see `nodes::is_suspect`). A boot id is *new* if this shard last admitted a

@@ -9,8 +9,6 @@ use crate::shard::control::SystemGroup;
 use crate::shard::control::manifest::Manifest;
 use crate::shard::parts::versions::Versions;
 use crate::shard::parts::{Environment, Requester, SiblingMessage, SiblingPayload};
-use crate::shard::repair::Repairs;
-use crate::shard::replica::pressure::space::SpaceStatus;
 use crate::shard::replica::versions::adopt;
 use crate::shard::replica::{Groups, ShardContext, shapes};
 use margay_raft::EntryKind;
@@ -21,19 +19,11 @@ use margay_wire::refusal::Refusal;
 
 /// Adopts the versions that are in force in the local replica of group 0, and sends them to the other shards. Called
 /// after that replica has applied entries.
-pub(crate) fn learn_versions<S: Environment>(
-    groups: &mut Groups,
-    context: &mut ShardContext<S>,
-    space: &SpaceStatus,
-    repairs: &Repairs,
-) {
+pub(crate) fn learn_versions<S: Environment>(groups: &mut Groups, context: &mut ShardContext<S>) {
     let Some(system) = groups.get(&GroupId::SYSTEM) else {
         return;
     };
     let rules = system.machine.host.rules();
-    if rules == Rules::FIRST {
-        return;
-    }
     let machines = SystemGroup::of(groups, context)
         .ask(&MachineVersions)
         .unwrap_or_default();
@@ -41,7 +31,7 @@ pub(crate) fn learn_versions<S: Environment>(
     // Ignore older versions. A new replica of group 0 starts with the versions with which the group was created.
     if *context.versions != versions && !versions.is_older_than(&context.versions) {
         context.notify_siblings(|| SiblingPayload::Versions(versions.clone()));
-        adopt(groups, context, space, repairs.damaged(), versions);
+        adopt(groups, context, versions);
     }
 }
 
@@ -93,18 +83,12 @@ pub(crate) fn answer<S: Environment>(
     if context.cluster.is_zero() {
         return Err(Refusal::NotFormed);
     }
-    let mut machines = context.machine_offers();
-    for offer in &mut machines {
-        offer.newest = context
-            .versions
-            .offered(&offer.name, (offer.oldest, offer.newest));
-    }
     let answer = Upgrade {
         node: context.node,
         binary: context.facts.version.clone(),
         rules_newest: Rules::NEWEST,
         rules_in_force: context.rules(),
-        machines,
+        machines: context.machine_offers(),
         groups_behind,
         lacking: blocking_nodes,
     };

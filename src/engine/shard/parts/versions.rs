@@ -12,36 +12,27 @@
 use crate::storage::node_manifest;
 use margay_types::Rules;
 
-/// The highest versions of built-in machines that earlier releases support. Each row is `(machine, rules, version)`.
-/// For example, the last release before `Rules::MEMBERS` supports `map` up to version 3.
-const RELEASED_VERSIONS: [(&str, Rules, u32); 5] = [
-    ("map", Rules::MEMBERS, 3),
-    ("kv", Rules::TRUST, 1),
-    ("queue", Rules::TRUST, 1),
-    ("kv", Rules::GRACE, 3),
-    ("lock", Rules::GRACE, 1),
-];
-
 /// The rules and the machine versions that the cluster has set, and that all groups should be upgraded to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Versions {
     rules: Rules,
-    /// The version of each machine, by name. A machine is listed only if its version was set under later rules than
-    /// `Rules::FIRST`.
+    /// The version of each machine, by name.
     machines: Vec<(String, u32)>,
 }
 
 impl Default for Versions {
     fn default() -> Self {
         Self {
-            rules: Rules::FIRST,
+            rules: Rules::FLOOR,
             machines: Vec::new(),
         }
     }
 }
 
 impl Versions {
-    pub(crate) const fn new(rules: Rules, machines: Vec<(String, u32)>) -> Self {
+    /// Rules below the floor count as the floor, because every group raises itself to that.
+    pub(crate) fn new(rules: Rules, machines: Vec<(String, u32)>) -> Self {
+        let rules = rules.max(Rules::FLOOR);
         Self { rules, machines }
     }
 
@@ -54,20 +45,6 @@ impl Versions {
     pub(crate) fn is_older_than(&self, later: &Self) -> bool {
         let is_lower = |(name, version): &(String, u32)| self.version_of(name) < Some(*version);
         self.rules < later.rules || later.machines.iter().any(is_lower)
-    }
-
-    /// Returns the highest version of `machine` that this node proposes for use. The binary supports the versions
-    /// `oldest` to `newest`.
-    ///
-    /// The result is `newest`, unless the machine has no version yet. Its first version is capped by
-    /// `RELEASED_VERSIONS`, because nodes may still go back to an earlier release that supports the current rules. The
-    /// cap does not apply under `Rules::FIRST`, where a machine normally starts with its oldest version.
-    pub(crate) fn offered(&self, machine: &str, (oldest, newest): (u32, u32)) -> u32 {
-        let is_capped = self.rules > Rules::FIRST && self.version_of(machine).is_none();
-        let caps = RELEASED_VERSIONS
-            .iter()
-            .filter(|it| is_capped && it.0 == machine && self.rules < it.1);
-        caps.map(|it| it.2.max(oldest)).fold(newest, u32::min)
     }
 
     /// Returns the version that groups with this machine should have, if one is set.
@@ -92,7 +69,7 @@ pub(crate) struct ManifestFormat {
 impl Default for ManifestFormat {
     fn default() -> Self {
         Self {
-            written: node_manifest::format_of(Rules::FIRST),
+            written: node_manifest::format_of(Rules::FLOOR),
             wanted: 0,
         }
     }
@@ -107,15 +84,6 @@ impl ManifestFormat {
             self.wanted = self.wanted.max(needed);
         }
         self.written >= needed
-    }
-
-    /// Returns whether the manifest already has the format that `rules` need. This works even if the node's replica of
-    /// the cluster's metadata is damaged.
-    ///
-    /// A result of `true` does not prove that the cluster uses `rules`. The format is raised ahead of the first record
-    /// that needs it, and some rules share a format.
-    pub(crate) fn covers(self, rules: Rules) -> bool {
-        self.written >= node_manifest::format_of(rules)
     }
 
     /// Returns the requested format, if it is newer than the manifest's. Clears the request, so that it is returned
@@ -147,29 +115,16 @@ impl ManifestFormat {
 mod tests {
     use super::*;
 
-    #[test]
-    fn the_first_version_of_a_machine_allows_a_downgrade() {
-        let offered = |rules, machines| Versions::new(rules, machines).offered("kv", (1, 4));
-        let all = [Rules::ACCESS, Rules::TRUST, Rules::GRACE];
-        assert_eq!(all.map(|it| offered(it, Vec::new())), [1, 3, 4]);
-        assert_eq!(offered(Rules::TRUST, vec![("kv".to_owned(), 3)]), 4);
-    }
-
     /// Until the rules are raised, the binary before must be able to open the directory.
     #[test]
     fn only_the_format_that_the_rules_need_is_requested() {
         let mut format = ManifestFormat::default();
-        assert!(!format.on_written(1));
-        assert!(format.request(Rules::FIRST));
+        assert!(!format.on_written(11));
+        assert!(format.request(Rules::FLOOR));
         assert_eq!(format.take_wanted(), None);
-        assert!(!format.request(Rules::SLOTS));
-        assert_eq!(format.take_wanted(), Some(2));
-        assert!(format.on_written(2));
-        assert!(format.request(Rules::SLOTS));
-        assert!(!format.request(Rules::HEALING));
-        assert_eq!(format.take_wanted(), Some(3));
-        assert!(format.on_written(4));
-        assert!(format.request(Rules::MEMBERS));
-        assert!(!format.request(Rules::READERS));
+        assert!(!format.request(Rules::SEALING));
+        assert_eq!(format.take_wanted(), Some(12));
+        assert!(format.on_written(12));
+        assert!(format.request(Rules::SEALING));
     }
 }

@@ -16,7 +16,6 @@ use crate::limits::REPLACEMENT_REQUESTS_MAX;
 use crate::shard::parts::{Environment, PeerId};
 use crate::shard::repair::Repairs;
 use crate::shard::replica::{Groups, ShardContext};
-use margay_types::Rules;
 use margay_wire::peer::{RepairRequest, repair_requests};
 
 /// The interval between two rounds of requests, in ticks of 10 ms.
@@ -51,9 +50,9 @@ impl Repairs {
     }
 
     /// Requests replacements for the replicas that have lost data and cannot be repaired. Also asks for missing
-    /// entries. Does nothing if the format of the node's manifest file is older than that of `Rules::HEALING`.
+    /// entries.
     fn request_for_damaged<S: Environment>(&mut self, context: &mut ShardContext<S>) {
-        if self.damaged.is_empty() || !context.format.covers(Rules::HEALING) {
+        if self.damaged.is_empty() {
             return;
         }
         let is_unrepairable = |group| !self.pending.may_be_repaired(group);

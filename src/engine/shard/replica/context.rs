@@ -264,13 +264,9 @@ impl<S: Environment> ShardContext<S> {
     /// Appends a replica's *recollections* to the log: its record of the terms and entries that the other members have
     /// acknowledged. The record can reveal that a member's disk was rolled back.
     ///
-    /// Writes nothing and returns `false` in two cases:
-    /// * The log cannot take the record now, for example because the disk is full.
-    /// * The manifest's format number does not allow such records yet. The number must be raised first, so that older
-    ///   binaries refuse to open the log.
+    /// Writes nothing and returns `false` if the log cannot take the record now, for example because the disk is full.
     pub(crate) fn save_recollections(&mut self, group: GroupId, recollections: &[u8]) -> bool {
-        let can_save =
-            self.format.request(Rules::HEALING) && self.log.make_space(recollections.len());
+        let can_save = self.log.make_space(recollections.len());
         if can_save {
             let written = self.log.save_recollections(group, recollections.to_vec());
             self.fail_on_error(written);

@@ -18,6 +18,7 @@ use crate::shard::parts::Environment;
 use crate::shard::parts::versions::Versions;
 use crate::shard::replica::checkpoint::Checkpoints;
 use crate::shard::replica::divergence::OwnChain;
+use crate::shard::replica::floor::Floor;
 use crate::shard::replica::group::events::listeners::Listeners;
 use crate::shard::replica::group::machine::MachineInstance;
 use crate::shard::replica::group::reads::Reads;
@@ -76,6 +77,7 @@ tasks![
     MachineInstance,
     ReloadState,
     Checkpoints,
+    Floor,
     Versions,
     Reconfiguration,
     OwnChain

@@ -26,7 +26,7 @@ use crate::limits::{
 use crate::shard::parts::{Environment, SiblingPayload};
 use crate::shard::replica::{Group, Groups, ShardContext};
 use margay_raft::{Member, ReplicationMode};
-use margay_types::{GroupId, ReplicaNumber, Rules};
+use margay_types::{GroupId, ReplicaNumber};
 use margay_wire::admin::placement::PoliciesRead;
 use margay_wire::admin::{GroupTransfer, Intent, Transferred};
 use margay_wire::refusal::Refusal;
@@ -119,11 +119,10 @@ pub(crate) fn preferred_position(group: GroupId, voter_count: usize, shard_count
 /// Returns the `shard_count` for `preferred_position`. `counts` has the number of shards on each voter's node. The
 /// result is that number if it is the same for all voters, and otherwise 1.
 ///
-/// The result is also 1 if the group's version (`rules`) is older than `Rules::TRUST`, because older binaries may then
-/// be members. All members must compute the same preferred leader: two replicas that prefer each other would hand
-/// leadership back and forth forever.
-pub(crate) fn common_shard_count(rules: Rules, mut counts: impl Iterator<Item = usize>) -> usize {
-    let first = counts.next().filter(|_| rules >= Rules::TRUST).unwrap_or(1);
+/// All members must compute the same preferred leader: two replicas that prefer each other would hand leadership back
+/// and forth forever.
+pub(crate) fn common_shard_count(mut counts: impl Iterator<Item = usize>) -> usize {
+    let first = counts.next().unwrap_or(1);
     if counts.all(|it| it == first) {
         first.max(1)
     } else {
@@ -215,7 +214,7 @@ impl Group {
         preferred_among(
             self.id(),
             voters,
-            common_shard_count(self.machine.host.rules(), voters.iter().map(shards_of)),
+            common_shard_count(voters.iter().map(shards_of)),
         )
     }
 
@@ -411,10 +410,9 @@ mod tests {
     }
 
     #[test]
-    fn the_shard_count_is_used_only_if_equal_and_rules_allow_it() {
-        assert_eq!(common_shard_count(Rules::TRUST, [4, 4, 4].into_iter()), 4);
-        assert_eq!(common_shard_count(Rules::TRUST, [4, 8, 4].into_iter()), 1);
-        assert_eq!(common_shard_count(Rules::ACCESS, [4, 4, 4].into_iter()), 1);
+    fn the_shard_count_is_used_only_if_equal() {
+        assert_eq!(common_shard_count([4, 4, 4].into_iter()), 4);
+        assert_eq!(common_shard_count([4, 8, 4].into_iter()), 1);
     }
 
     #[test]

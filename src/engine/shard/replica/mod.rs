@@ -46,6 +46,7 @@ pub(crate) mod context;
 mod damage;
 pub(crate) mod disk_rollback;
 pub(crate) mod divergence;
+pub(crate) mod floor;
 pub(crate) mod group;
 pub(crate) mod history;
 pub(crate) mod housekeeping;

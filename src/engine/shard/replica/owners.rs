@@ -11,7 +11,7 @@ use crate::shard::parts::{ConnectionId, Environment, Requester};
 use crate::shard::replica::{Group, Leader, ShardContext};
 use margay_machine::{EncodedOperation, Host, Ownership};
 use margay_raft::EntryKind;
-use margay_types::{ClientId, PrincipalId, Rules, SessionId};
+use margay_types::{ClientId, PrincipalId, SessionId};
 use margay_wire::refusal::Refusal;
 use zerocopy::IntoBytes;
 
@@ -55,8 +55,7 @@ impl Group {
         client: ClientId,
     ) -> Result<Option<PrincipalId>, Refusal> {
         let host = &self.machine.host;
-        let principal = context.origins.principal(connection);
-        let Some(principal) = principal.filter(|_| host.rules() >= Rules::ACCESS) else {
+        let Some(principal) = context.origins.principal(connection) else {
             return Ok(None);
         };
         if !self.has_applied_current_term() {

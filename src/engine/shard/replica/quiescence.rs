@@ -19,7 +19,7 @@ use crate::shard::parts::{Environment, PeerId};
 use crate::shard::replica::pressure::space::SpaceStatus;
 use crate::shard::replica::{Group, Groups, ShardContext};
 use margay_raft::Member;
-use margay_types::{GroupId, Index, NodeId, ReplicaNumber, Rules};
+use margay_types::{GroupId, Index, NodeId, ReplicaNumber};
 use margay_wire::peer::{QuiescenceBody, QuiescenceMessage, quiescence_messages};
 
 /// Whether a replica is quiescent, and since when it has been idle.
@@ -56,8 +56,7 @@ impl Group {
             self.quiescence.idle_since = (last, tick);
         }
         let is_long_idle = tick - self.quiescence.idle_since.1 >= QUIESCE_AFTER_TICKS;
-        if !is_long_idle || context.versions.rules() == Rules::FIRST || !self.replica.can_quiesce()
-        {
+        if !is_long_idle || !self.replica.can_quiesce() {
             return false;
         }
         let nodes: Vec<NodeId> = self.relied_on().map(|(_, node)| node).collect();
@@ -182,7 +181,7 @@ pub(crate) fn send_shard_heartbeats<S: Environment>(
     context: &mut ShardContext<S>,
     space: &SpaceStatus,
 ) {
-    if !context.alarms.is_heartbeat_tick() || context.versions.rules() == Rules::FIRST {
+    if !context.alarms.is_heartbeat_tick() {
         return;
     }
     context

@@ -7,7 +7,7 @@
 //! A shape is *in force* once group 0, the cluster's metadata group, has stored its fingerprint. That happens in two
 //! cases:
 //!
-//! * The first keyspace that uses the machine is created, and the cluster's version is at least `Rules::TRUST`.
+//! * The first keyspace that uses the machine is created.
 //! * An operator finalizes an upgrade, after all nodes have reported the same shape.
 //!
 //! A leader appends its binary's shape to the group's log if that shape is in force, and is newer than the shape that

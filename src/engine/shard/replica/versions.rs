@@ -15,13 +15,12 @@
 //!
 //! A follower may receive a new kind of record before it has raised its format number. It then refuses the entries, as
 //! if its disk were full, and starts to update its manifest.
+//!
+//! Groups from before `Rules::FLOOR` need no operator: see `floor`.
 
 use crate::shard::parts::Environment;
 use crate::shard::parts::versions::Versions;
-use crate::shard::replica::members::stamps;
-use crate::shard::replica::pressure::space::SpaceStatus;
 use crate::shard::replica::{Group, Groups, ShardContext, Task, shapes};
-use crate::shard::stored::recovery::DamagedGroup;
 use crate::storage::record::{RecordKind, RecordView};
 use margay_machine::{LimitsLayout, Settings};
 use margay_raft::{Configuration, EntryKind};
@@ -34,19 +33,9 @@ use std::rc::Rc;
 pub(crate) fn adopt<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
-    space: &SpaceStatus,
-    damaged: &[DamagedGroup],
     versions: Versions,
 ) {
-    let is_raised = context.versions.rules() < versions.rules();
     context.versions = Rc::new(versions);
-    if is_raised {
-        space.send(context, None);
-        stamps::send_all_stamps(groups, context, damaged);
-        for group in groups.values_mut() {
-            group.enable_log_checks(context);
-        }
-    }
     for (id, group) in groups.iter() {
         if group.is_leading() {
             context.housekeeping.add_periodic(id);
@@ -105,6 +94,7 @@ impl Group {
         let versions = &context.versions;
         let wanted = versions.version_of(machine);
         self.needs_versioned_checkpoint()
+            || self.is_below_floor()
             || (self.machine.host.has_older_types() && shapes::is_in_force(context, machine))
             || wanted.is_some_and(|wanted| {
                 self.machine.host.rules() < versions.rules() || version < wanted
@@ -116,26 +106,19 @@ impl<S: Environment> ShardContext<S> {
     /// Returns whether the manifest's format allows these entries from a leader to be written to the log. If not,
     /// requests that the manifest be raised to the format that they need.
     pub(crate) fn request_format_for(&mut self, records: &[RecordView<'_>]) -> bool {
-        // Ignore `Settings` entries in the layout of `Rules::FIRST`, which has only limits. They need no newer format.
-        let settings = records.iter().filter_map(|record| {
-            let is_settings = record.kind() == RecordKind::Entry(EntryKind::Settings);
-            let payload = record.entry().filter(|_| is_settings)?.payload;
-            (payload.len() != size_of::<LimitsLayout>()).then_some(payload)
-        });
-        let rules = settings.map(|it| Settings::decode(it).map_or(Rules::NEWEST, |it| it.rules));
-        // A configuration entry needs the format that has introduced its encoding.
-        let configuration_rules = records.iter().filter_map(|record| {
-            let is_configuration = record.kind() == RecordKind::Entry(EntryKind::Configuration);
-            match record.entry().filter(|_| is_configuration)?.payload {
-                it if Configuration::is_version_1_payload(it) => None,
-                it if Configuration::is_sealed_payload(it) => Some(Rules::SEALING),
-                _ => Some(Rules::MEMBERS),
+        let rules_of = |record: &RecordView<'_>| {
+            let payload = record.entry()?.payload;
+            if record.kind() == RecordKind::Entry(EntryKind::Settings) {
+                // The first version's settings had only limits.
+                let settings = Some(payload).filter(|it| it.len() != size_of::<LimitsLayout>())?;
+                return Some(Settings::decode(settings).map_or(Rules::NEWEST, |it| it.rules));
             }
-        });
-        rules
-            .chain(configuration_rules)
-            .max()
-            .is_none_or(|rules| self.format.request(rules))
+            let is_configuration = record.kind() == RecordKind::Entry(EntryKind::Configuration);
+            (is_configuration && Configuration::is_sealed_payload(payload))
+                .then_some(Rules::SEALING)
+        };
+        let rules = records.iter().filter_map(rules_of).max();
+        rules.is_none_or(|rules| self.format.request(rules))
     }
 
     /// Returns the machines of this binary, each with the versions that the binary supports and the version that the

@@ -61,13 +61,6 @@ impl<S: Environment> Shard<S> {
         self.repairs.damaged().iter().map(|damaged| damaged.group)
     }
 
-    /// Returns whether this shard may repair its damaged replicas. Repairs need the cluster protocol version
-    /// `Rules::HEALING`, and a data directory whose format supports that version.
-    pub fn can_repair(&self) -> bool {
-        self.context.format.covers(Rules::HEALING)
-            && self.context.versions.rules() >= Rules::HEALING
-    }
-
     /// Returns the records of a group's entries from `first` to at most `last`, as far as they are cached in memory.
     /// The result is empty if `first` is not cached.
     pub fn records_in_memory(&self, group: GroupId, first: Index, last: Index) -> Vec<Slice> {

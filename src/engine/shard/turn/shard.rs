@@ -361,7 +361,7 @@ impl<S: Environment> Shard<S> {
         self.has_system_applied |= schedule::apply_groups(&mut self.groups, &mut self.context);
         if std::mem::take(&mut self.has_system_applied) {
             let (groups, context) = (&mut self.groups, &mut self.context);
-            upgrade::learn_versions(groups, context, &self.space, &self.repairs);
+            upgrade::learn_versions(groups, context);
             self.access.refresh_grants(groups, context);
             leader_balance::refresh_policies(groups, context);
             self.apply_system_changes();

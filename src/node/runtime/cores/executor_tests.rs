@@ -91,7 +91,7 @@ impl Core for Echo {
             boot_id: BootId::new(u64::from(self.node)),
             shard: self.shard,
             shard_count: self.shard_count,
-            rules: Rules::FIRST,
+            rules: Rules::FLOOR,
         }
     }
 

@@ -118,8 +118,6 @@ pub(crate) struct Connection {
     /// cluster members. Two nodes of the same cluster may exchange these lists when they fail to become peers, because
     /// one list may be outdated.
     pub(crate) accepts_introduction: bool,
-    /// Whether the other side's hello shows that it supports frames with checksums.
-    pub(crate) supports_checksums: bool,
     /// The TLS state, or `None` if the connection is unencrypted.
     pub(crate) tls: Option<Box<TlsConnection>>,
     /// A guard that counts this connection in the node's statistics of unencrypted connections. It is set if the node
@@ -145,7 +143,6 @@ impl Connection {
             is_sending_or_connecting: false,
             half_close_deadline_ns: None,
             accepts_introduction: false,
-            supports_checksums: false,
             tls: None,
             plaintext_guard: None,
         }

@@ -24,10 +24,9 @@ use crate::runtime::core_trait::{Core, PeerHello};
 use crate::runtime::service_state;
 use crate::runtime::slots::Key;
 use margay_engine::shard::PeerId;
-use margay_types::Rules;
 use margay_wire::hello::Counts;
 use margay_wire::hello::HELLO_BYTES;
-use margay_wire::{Checksums, Code, Hello, HelloKind, WireError};
+use margay_wire::{Code, Hello, HelloKind, WireError};
 
 impl Network {
     /// Handles the other side's hello once all its bytes have arrived. `dialed` is the peer that this shard has dialed,
@@ -40,9 +39,6 @@ impl Network {
         context: &mut CoreContext<'_, C>,
     ) {
         let (hello, counts) = (Hello::decode(bytes), Hello::counts(bytes));
-        if let Ok(hello) = &hello {
-            self.note_checksums(key, hello);
-        }
         match (hello, dialed) {
             (Ok(hello), None) => self.answer_hello(key, &hello, counts, context),
             (Ok(hello), Some(peer)) if is_probe(peer) => match self.links.address_of(peer) {
@@ -156,7 +152,6 @@ impl Network {
             self.begin_handover(key, to, hello, counts);
             return;
         }
-        self.note_checksums(key, hello);
         if hello_validation::is_probe_hello(hello, &me) {
             return self.answer_probe(key, hello, context);
         }
@@ -192,15 +187,6 @@ impl Network {
                     .core
                     .admit_peer(peer, peer_hello.boot_id, counts)
                     .err();
-                // A node older than version `Rules::TRUST` may not know this refusal code, and would mistake it for a
-                // refusal of its protocol version. Send a code that it knows.
-                let refusal = refusal.map(|it| {
-                    if peer_hello.newest_rules < Rules::TRUST {
-                        Code::UnknownPeer
-                    } else {
-                        it
-                    }
-                });
                 if refusal.is_some() {
                     // Repeat the sender's own `counts` in the refusal. If the sender has moved again in the meantime,
                     // it can then see that the refusal is outdated.
@@ -266,18 +252,11 @@ impl Network {
         self.send_and_close(key, &answer.encode());
     }
 
-    /// Records whether the other side supports frames with checksums.
-    fn note_checksums(&mut self, key: Key, hello: &Hello) {
-        if let Some(connection) = self.connections.find_mut(key) {
-            connection.supports_checksums = Checksums::are_known_by(hello);
-        }
-    }
-
-    /// Enables checksums on outgoing frames after the hellos, if the other side supports them. A TLS connection needs
+    /// Enables checksums on outgoing frames after the hellos. A TLS connection needs
     /// none, because TLS has its own integrity check.
     fn enable_checksums(&self, key: Key) {
         let connection = self.connections.find(key);
-        if connection.is_some_and(|it| it.supports_checksums && it.tls.is_none()) {
+        if connection.is_some_and(|it| it.tls.is_none()) {
             self.outgoing.borrow_mut().begin_checksums(key);
         }
     }
@@ -356,15 +335,11 @@ impl Network {
         context: &mut CoreContext<'_, C>,
     ) {
         let me = context.core.identity();
-        // This node may have dialed without TLS because it guessed that the peer is too old for TLS. If the peer's
-        // version disproves that guess, close the connection below, so that the next attempt uses TLS.
-        let is_wrong_fallback = self.take_wrong_fallback_guess(key, peer, hello.protocol_max);
         let Some(wanted) = self.links.address_of(peer) else {
             self.close(key, context);
             return;
         };
         match hello_validation::validate_answer(hello, &me, wanted) {
-            Ok(_) if is_wrong_fallback => self.close(key, context),
             Ok(peer_hello) => match context.core.admit_peer(peer, peer_hello.boot_id, counts) {
                 Ok(()) => self.become_peer(key, peer, peer_hello, context),
                 Err(_) => self.close(key, context),

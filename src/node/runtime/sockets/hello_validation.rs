@@ -226,7 +226,7 @@ mod tests {
             boot_id: BootId::new(u64::from(node) + 100),
             shard: ShardId::new(0),
             shard_count: 1,
-            rules: Rules::FIRST,
+            rules: Rules::FLOOR,
         }
     }
 
@@ -333,7 +333,7 @@ mod tests {
             ..identity(2)
         };
         let older = |hello| Hello {
-            protocol_max: 1,
+            protocol_max: PROTOCOL_MIN,
             protocol_min: 1,
             ..hello
         };
@@ -347,6 +347,16 @@ mod tests {
         assert_eq!(judged, Err(Code::VersionRefused));
         let client = older(Hello::of_client(HelloKind::Client, ClusterId::ZERO));
         assert_eq!(validate_inbound(&client, &me, &[]), Ok(RemoteKind::Client));
+        let protocol_max = PROTOCOL_MIN - 1;
+        let judged = validate_inbound(
+            &Hello {
+                protocol_max,
+                ..client
+            },
+            &me,
+            &[],
+        );
+        assert_eq!(judged, Err(Code::VersionRefused));
     }
 
     #[test]
@@ -368,7 +378,7 @@ mod tests {
         };
         let said = |code| describe_refusal(code, &hello, &me);
         let newest = Rules::NEWEST.number();
-        let speaks = format!("it speaks 8 to 9, this node 1 to {newest}");
+        let speaks = format!("it speaks 8 to 9, this node {PROTOCOL_MIN} to {newest}");
         assert!(said(Code::VersionRefused).ends_with(&speaks));
         let other = said(Code::OtherCluster);
         assert!(other.ends_with(&format!("it belongs to none, this node to {}", me.cluster)));

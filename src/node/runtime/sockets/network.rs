@@ -220,10 +220,9 @@ impl Network {
             return;
         }
         match completion.result {
-            // The input has ended. If a dialed peer hung up on TLS, `try_fall_back_to_plaintext` may arrange a retry
-            // without TLS. The close is deferred to `flush`, so that this turn can still answer the last requests.
+            // The input has ended. The close is deferred to `flush`, so that this turn can still answer the last
+            // requests.
             Ok(0) => {
-                self.try_fall_back_to_plaintext(key, false);
                 self.half_closed.push(key);
             }
             Ok(_) => self.start_receive(ring, key),
@@ -232,7 +231,6 @@ impl Network {
                 self.awaiting_buffer.push_back(key);
             }
             Err(error) => {
-                self.try_fall_back_to_plaintext(key, false);
                 self.log_if_unresponsive(key, &error, context.now_ns);
                 self.close(key, context);
             }

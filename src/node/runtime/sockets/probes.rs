@@ -24,7 +24,6 @@ use crate::runtime::clock::nanoseconds;
 use crate::runtime::limits::{FIRST_PROBE_WAIT, LOCATIONS_POLL_INTERVAL};
 use margay_engine::shard::{NodeLocations, PeerAddress, PeerId};
 use margay_types::ShardId;
-use margay_wire::{Checksums, Hello};
 
 /// Returns whether `peer` stands for a probe, and not for a real peer.
 pub(super) fn is_probe(peer: PeerId) -> bool {
@@ -38,12 +37,11 @@ pub(super) struct Probes {
     peers: Vec<PeerAddress>,
     /// The addresses to probe, as last fetched from the shard.
     locations: NodeLocations,
-    /// The addresses that need no more probes. An address is added in three cases:
+    /// The addresses that need no more probes. An address is added in two cases:
     ///
     /// * This process has answered at its own address.
     /// * An unexpected node has answered at the address of a given-up or contested node. `refresh` removes a contested
     ///   node's address again, so its probes continue.
-    /// * `must_withhold_table` applies.
     finished: Vec<PeerAddress>,
     /// The time before which no real peer is dialed. It is `None` until the first probe of this node's own address is
     /// scheduled, and 0 once that probe has ended.
@@ -94,17 +92,6 @@ impl Probes {
     /// them exit.
     pub(super) fn should_send_table(&self, probed: &PeerAddress) -> bool {
         self.locations.given_up.contains(probed) && !self.locations.is_moved
-    }
-
-    /// Returns whether `probed` is a given-up node that is too old to be sent the table of nodes safely. `hello` is its
-    /// first message, which shows its version.
-    ///
-    /// A binary from before frame checksums accepts any table, even one from a copy of a node. A copy has to be moved
-    /// to another address, so the table is withheld only if some node was ever moved.
-    pub(super) fn must_withhold_table(&self, probed: &PeerAddress, hello: &Hello) -> bool {
-        self.locations.given_up.contains(probed)
-            && self.locations.has_moves
-            && !Checksums::are_known_by(hello)
     }
 
     /// Records that an address needs no more probes.

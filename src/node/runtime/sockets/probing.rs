@@ -51,9 +51,6 @@ impl Network {
                     "it has a copy of the data directory of node {node}, which runs at its own address, {address}"
                 ));
             }
-            (false, true) if self.probes.must_withhold_table(&probed, hello) => {
-                self.probes.finish_probing(probed)
-            }
             (false, true) => {
                 context.core.on_probed(probed.incarnation, hello.boot_id);
                 if self.probes.should_send_table(&probed) {

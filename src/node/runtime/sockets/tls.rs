@@ -87,8 +87,6 @@ pub(crate) struct TlsContext {
     pub(super) reply: ReplyFn,
     /// The peers (shards of other nodes) that are dialed without TLS at the next attempt.
     pub(super) plaintext_peers: BTreeSet<PeerId>,
-    /// The peers that closed a TLS attempt without answering. They are assumed to run a version without TLS support.
-    pub(super) assumed_old_peers: BTreeSet<PeerId>,
     /// The epoch that this shard saw at its last periodic check.
     pub(super) epoch: u64,
     /// The connections that were verified in an earlier epoch, and have yet to be verified again.
@@ -103,7 +101,6 @@ impl TlsContext {
             security,
             reply,
             plaintext_peers: BTreeSet::new(),
-            assumed_old_peers: BTreeSet::new(),
             epoch: 0,
             pending_trust_checks: Vec::new(),
             plaintext: Vec::new(),

@@ -24,7 +24,6 @@ use crate::runtime::security::handshakes::{HandshakeStep, StepResult};
 use crate::runtime::slots::Key;
 use margay_engine::shard::PeerId;
 use margay_tls::{PREFIX, Stream, claims_to_be_peer};
-use margay_types::Rules;
 use margay_wire::hello::MAGIC;
 use std::fmt::Display;
 use std::sync::Arc;
@@ -131,7 +130,7 @@ impl Network {
     ) {
         let Some(tls) = self.tls(key) else { return };
         if tls.handshake_bytes == 0 && bytes.first() == MAGIC.first() {
-            return match self.try_fall_back_to_plaintext(key, true) {
+            return match self.try_fall_back_to_plaintext(key) {
                 true => self.close(key, context),
                 false => self.refuse_tls(key, &format_args!("{PREFIX}the peer has none"), context),
             };
@@ -150,9 +149,8 @@ impl Network {
     /// allowed: the mode must be `mixed`, this node must have dialed, and the peer must not have sent any handshake
     /// bytes.
     ///
-    /// `has_declined_tls` is `true` if the peer answered with an unencrypted hello. It is `false` if the connection
-    /// ended without an answer, which is how a node of an older version reacts to TLS.
-    pub(crate) fn try_fall_back_to_plaintext(&mut self, key: Key, has_declined_tls: bool) -> bool {
+    /// Called when the peer has answered with an unencrypted hello.
+    fn try_fall_back_to_plaintext(&mut self, key: Key) -> bool {
         let is_silent = self.tls(key).is_some_and(|it| it.handshake_bytes == 0);
         let peer = self.dialed_peer(key).filter(|_| is_silent);
         let tls_context = self.tls_context.as_mut();
@@ -161,31 +159,7 @@ impl Network {
             return false;
         };
         tls_context.plaintext_peers.insert(peer);
-        match has_declined_tls {
-            true => tls_context.assumed_old_peers.remove(&peer),
-            false => tls_context.assumed_old_peers.insert(peer),
-        };
         true
-    }
-
-    /// Returns whether this peer was dialed without TLS because it was wrongly guessed to be too old for TLS. Also
-    /// forgets the guess. `protocol` is the newest version in the peer's hello, and versions from `Rules::ACCESS` on
-    /// support TLS.
-    ///
-    /// The guess is made when a TLS attempt is closed without an answer. It can be wrong, because a port forwarder also
-    /// closes connections while the node behind it is down.
-    pub(crate) fn take_wrong_fallback_guess(
-        &mut self,
-        key: Key,
-        peer: PeerId,
-        protocol: u16,
-    ) -> bool {
-        let is_plain = self.tls(key).is_none();
-        let was_guess = self
-            .tls_context
-            .as_mut()
-            .is_some_and(|it| it.assumed_old_peers.remove(&peer));
-        was_guess && is_plain && protocol >= Rules::ACCESS.number()
     }
 
     /// Sends the buffered handshake bytes to the handshake threads. Does nothing until the previous step of this

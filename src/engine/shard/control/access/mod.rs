@@ -25,7 +25,7 @@ use crate::shard::parts::requests::requester_kind::DecodedRequest;
 use crate::shard::parts::{ConnectionId, Environment, Outbox, Requester, SiblingPayload};
 use crate::shard::replica::{Group, Groups, ShardContext, journal, owners};
 use margay_machine::{CommandView, EncodedOperation};
-use margay_types::{GroupId, Rules};
+use margay_types::GroupId;
 use margay_wire::admin::access::{
     AccessChange, AccessRead, AccessTable, Callers, CallersRequest, Grant, Role,
 };
@@ -262,18 +262,13 @@ impl Access {
 }
 
 /// Proposes a grant or revocation of a role in the Raft log of group 0. The requester gets the answer when the entry is
-/// applied. Fails, for example, if the change is invalid, or if the cluster's version (`Rules`) is too old for it. The
-/// role `backup` needs a later version than the others.
+/// applied. Fails, for example, if the change is invalid.
 pub(crate) fn propose_change<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     to: Requester,
     change: &AccessChange,
 ) -> Result<(), Refusal> {
-    system.require_rules(if change.role == Some(Role::Backup) {
-        Rules::TRUST
-    } else {
-        Rules::ACCESS
-    })?;
+    system.require_leader()?;
     if !change.is_valid() {
         return Err(Refusal::BadRequest);
     }

@@ -132,7 +132,7 @@ impl PlacementDriver {
         context: &ShardContext<S>,
         offers: &Offers,
     ) -> Layout {
-        let mut layout = self.layout(context.log.groups_max(), context.rules());
+        let mut layout = self.layout(context.log.groups_max());
         for (group, node) in self.no_slot_until.keys() {
             layout.exclude(*group, *node, Constraint::Slot);
         }

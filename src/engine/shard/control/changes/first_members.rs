@@ -6,7 +6,7 @@
 use super::constraints::exclude_without_machine;
 use super::layout::Layout;
 use super::mirror::PlacementMirror;
-use super::{DOWN_TICKS, PlacementDriver, is_live, require_live_quorum};
+use super::{DOWN_TICKS, PlacementDriver};
 use crate::limits::{GROUPS_PER_KEYSPACE_MAX, REPLICAS_DEFAULT};
 use crate::shard::control::changes::Changes;
 use crate::shard::control::{NOT_READY, SystemGroup};
@@ -14,8 +14,8 @@ use crate::shard::parts::Environment;
 use margay_raft::configuration::VOTERS_MAX;
 use margay_types::{GroupId, NodeId};
 use margay_wire::admin::placement::KeyspacePlace;
-use margay_wire::admin::system::{CreateWithSettings, Directory};
-use margay_wire::admin::{CensusRequest, KeyspaceCreate, KeyspaceRefusal, NodeState};
+use margay_wire::admin::system::CreateWithSettings;
+use margay_wire::admin::{KeyspaceRefusal, NodeState};
 use margay_wire::refusal::Refusal;
 
 /// A pair of the number of voters that each group should eventually have, and the first members of each group.
@@ -146,47 +146,6 @@ impl Changes {
         let driver = PlacementDriver::current(&mut self.driver, system)?;
         Ok(driver.mirror.get(group).map(|it| it.wanted.counts.0))
     }
-}
-
-/// Checks a new keyspace in a cluster whose version (`Rules`) is below 6. In such a cluster, the state machine of group
-/// 0 places each group on consecutive nodes, whether or not they are reachable. Refuses the keyspace if a group would
-/// have no reachable quorum.
-///
-/// To predict the placement, this function needs the next group id. It takes the existing groups from the `Directory`,
-/// and the deleted ones from the answer to a `CensusRequest`.
-pub(crate) fn check_consecutive_placement<S: Environment>(
-    system: &mut SystemGroup<'_, S>,
-    request: &KeyspaceCreate,
-) -> Result<Result<(), KeyspaceRefusal>, Refusal> {
-    let directory = system.ask(&Directory)?;
-    let nodes = directory.nodes.iter();
-    let live: Vec<bool> = nodes
-        .map(|node| is_live(system.context, node.node))
-        .collect();
-    let census = system.ask(&CensusRequest { known: None });
-    let deleted = census.ok().flatten().into_iter().flat_map(|it| it.deleted);
-    let known = directory.groups.last().map(|last| last.group);
-    let last = deleted.map(|origin| origin.last).chain(known).max();
-    let first = last.map_or(0, GroupId::number) as usize + 1;
-    let have_quorums = |count: usize| {
-        (first..first + live.len().min(request.groups as usize)).all(|group| {
-            let members = (group..group + count).filter(|at| live[at % live.len()]);
-            members.count() > count / 2
-        })
-    };
-    let count = match request.replicas {
-        0 => live.len().min(usize::from(REPLICAS_DEFAULT)),
-        requested => usize::from(requested),
-    };
-    if count > live.len() || have_quorums(count) {
-        return Ok(Ok(()));
-    }
-    require_live_quorum(system)?;
-    // Shortly after this node's start, the other nodes may simply not have connected yet.
-    if system.context.alarms.tick() < 3 * DOWN_TICKS {
-        return Err(NOT_READY);
-    }
-    Ok(Err(KeyspaceRefusal::BadReplicaCount { max: 0 }))
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use super::mirror::PlacementMirror;
 use super::room::Room;
 use crate::limits::GROUPS_PER_NODE_MAX;
 use crate::shard::replica::leader_balance::{common_shard_count, preferred_position};
-use margay_types::{GroupId, NodeId, Rules};
+use margay_types::{GroupId, NodeId};
 use margay_wire::admin::placement::Placement;
 use margay_wire::admin::{Members, NodeRow, NodeState};
 use std::collections::BTreeMap;
@@ -91,20 +91,17 @@ type PlacementCost = (usize, usize, usize);
 pub(super) struct Layout {
     node_loads: Vec<NodeLoad>,
     shard_groups_max: usize,
-    rules: Rules,
     constraints: BTreeMap<(GroupId, NodeId), Constraint>,
     room: Room,
 }
 
 impl Layout {
     /// Builds the layout from the nodes and the wanted members in `mirror`, a copy of the state of group 0.
-    /// `shard_groups_max` is the maximum number of replicas on one shard. `rules` is the cluster's version, which
-    /// affects the default preferred leaders.
+    /// `shard_groups_max` is the maximum number of replicas on one shard.
     pub(super) fn new(
         mirror: &PlacementMirror,
         liveness: impl Fn(NodeId) -> Liveness,
         shard_groups_max: usize,
-        rules: Rules,
     ) -> Self {
         let mut rows: Vec<&NodeRow> = mirror.rows().iter().collect();
         rows.sort_by_key(|row| (row.node, row.is_gone()));
@@ -127,7 +124,6 @@ impl Layout {
         let mut layout = Self {
             node_loads: rows.iter().enumerate().map(host).collect(),
             shard_groups_max,
-            rules,
             constraints: BTreeMap::new(),
             room: Room::default(),
         };
@@ -354,7 +350,7 @@ impl Layout {
         let counts = voters
             .iter()
             .map(|it| self.node_load(*it).map_or(1, |host| host.shards.len()));
-        preferred_position(group, voters.len(), common_shard_count(self.rules, counts))
+        preferred_position(group, voters.len(), common_shard_count(counts))
     }
 
     /// Returns the preferred leader of a group. That is the explicitly chosen node, if there is one and it is a wanted

@@ -49,7 +49,7 @@ use crate::shard::parts::{Environment, Notice};
 use crate::shard::replica::{Group, ShardContext};
 use crate::storage::SpaceLevel;
 use layout::{Layout, Liveness};
-use margay_types::{GroupId, Incarnation, Index, NodeId, Rules, Term};
+use margay_types::{GroupId, Incarnation, Index, NodeId, Term};
 use margay_wire::admin::placement::{Edit, PlacementsEdit, Wanted};
 use margay_wire::admin::{
     Cause, Change, ClusterSetting, MachineOffer, NodeChange, NodeRow, NodeState,
@@ -58,8 +58,6 @@ use margay_wire::refusal::Refusal;
 use mirror::PlacementMirror;
 use std::collections::BTreeMap;
 use step_queue::StepQueue;
-
-pub(crate) use first_members::check_consecutive_placement;
 
 /// A connected node counts as down after this many ticks (of 10 ms) without a heartbeat from it. The time is extended
 /// if the cluster's election timeout is longer than the default. A disconnected node counts as down at once.
@@ -121,14 +119,11 @@ struct PlacementDriver {
 
 impl Changes {
     /// Runs one round of the driver: sends steps, plans if that is due, and writes the plan and the groups' reports to
-    /// the log. Called periodically. Acts only if this shard leads group 0, and the cluster version supports membership
-    /// changes.
+    /// the log. Called periodically. Acts only if this shard leads group 0.
     pub(crate) fn drive<S: Environment>(&mut self, system: &mut SystemGroup<'_, S>) {
         if !system.replica().is_some_and(Group::is_leading) {
             self.driver = None;
-        } else if system.context.rules() >= Rules::MEMBERS
-            && let Ok(driver) = PlacementDriver::current(&mut self.driver, system)
-        {
+        } else if let Ok(driver) = PlacementDriver::current(&mut self.driver, system) {
             // Ignore a refusal, because the next call retries the remaining work.
             let _ = driver.advance(system, &self.offers);
         }
@@ -165,15 +160,15 @@ impl PlacementDriver {
         Ok(driver)
     }
 
-    /// Builds the model of the nodes' load and liveness. `rules` is the cluster version that is in force.
-    fn layout(&self, shard_groups_max: usize, rules: Rules) -> Layout {
+    /// Builds the model of the nodes' load and liveness.
+    fn layout(&self, shard_groups_max: usize) -> Layout {
         let liveness = |node| {
             let mut rows = self.mirror.rows().iter();
             let row = rows.find(|row| row.node == node && !row.is_gone());
             let liveness_by_node = row.and_then(|row| self.liveness_by_node.get(&row.incarnation));
             liveness_by_node.map_or(Liveness::Down, |it| it.1)
         };
-        Layout::new(&self.mirror, liveness, shard_groups_max, rules)
+        Layout::new(&self.mirror, liveness, shard_groups_max)
     }
 
     fn advance<S: Environment>(

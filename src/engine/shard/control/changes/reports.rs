@@ -24,7 +24,7 @@ use crate::shard::control::SystemGroup;
 use crate::shard::control::changes::Changes;
 use crate::shard::parts::Environment;
 use crate::shard::replica::ShardContext;
-use margay_types::{GroupId, NodeId, Revision, Rules};
+use margay_types::{GroupId, NodeId, Revision};
 use margay_wire::admin::placement::{Actual, Edit, Placement, last_ballot};
 use margay_wire::peer::{Hint, Report, Step};
 
@@ -132,9 +132,6 @@ impl Changes {
         system: &mut SystemGroup<'_, S>,
         report: &Report,
     ) -> bool {
-        if system.context.rules() < Rules::MEMBERS {
-            return false;
-        }
         let (group, tick) = (report.group, system.context.alarms.tick());
         let Ok(driver) = PlacementDriver::current(&mut self.driver, system) else {
             return false;

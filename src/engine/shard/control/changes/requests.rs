@@ -15,7 +15,7 @@ use crate::shard::control::{NOT_READY, SystemGroup};
 use crate::shard::parts::Environment;
 use crate::shard::parts::reason::reason;
 use crate::shard::replica::journal::note_proposed;
-use margay_types::{GroupId, NodeId, Rules, ShardId};
+use margay_types::{GroupId, NodeId, ShardId};
 use margay_wire::admin::placement::{Edit, SettingPut, Wanted};
 use margay_wire::admin::system::Directory;
 use margay_wire::admin::{
@@ -77,9 +77,7 @@ impl Changes {
         system: &mut SystemGroup<'_, S>,
         request: ChangeRequest,
     ) -> Answer<Vec<Move>> {
-        let Some(driver) = PlacementDriver::for_request(&mut self.driver, system)? else {
-            return Ok(Err(ChangeRefusal::RulesNeeded));
-        };
+        let driver = PlacementDriver::for_request(&mut self.driver, system)?;
         let change = OperatorChange::Order(request.order.clone());
         if request.intent == Intent::Begin {
             driver.order_lock.admit(&change, system.context.now_ns)?;
@@ -107,9 +105,7 @@ impl Changes {
         system: &mut SystemGroup<'_, S>,
         node: NodeId,
     ) -> Answer<Vec<Move>> {
-        let Some(driver) = PlacementDriver::for_request(&mut self.driver, system)? else {
-            return Ok(Err(ChangeRefusal::RulesNeeded));
-        };
+        let driver = PlacementDriver::for_request(&mut self.driver, system)?;
         // Wait for keyspaces that are being created, because their groups may be placed on the node.
         let applied = driver.mirror.applied_index();
         if driver
@@ -162,9 +158,7 @@ impl Changes {
         system: &mut SystemGroup<'_, S>,
         _: ChangeListRequest,
     ) -> Answer<Vec<Change>> {
-        let Some(driver) = PlacementDriver::for_request(&mut self.driver, system)? else {
-            return Ok(Err(ChangeRefusal::RulesNeeded));
-        };
+        let driver = PlacementDriver::for_request(&mut self.driver, system)?;
         let layout = driver.layout_with_room(system.context, &self.offers);
         Ok(Ok(listing::changes(&driver.mirror, &layout, &driver.steps)))
     }
@@ -176,9 +170,7 @@ impl Changes {
         system: &mut SystemGroup<'_, S>,
         request: SettingsRequest,
     ) -> Answer<Vec<(String, u64)>> {
-        let Some(driver) = PlacementDriver::for_request(&mut self.driver, system)? else {
-            return Ok(Err(ChangeRefusal::RulesNeeded));
-        };
+        let driver = PlacementDriver::for_request(&mut self.driver, system)?;
         let explicit = driver.mirror.settings().to_vec();
         let Some((name, value)) = request.put else {
             return Ok(Ok(explicit));
@@ -187,9 +179,6 @@ impl Changes {
             let text = "the cluster has no such setting".to_owned();
             return Ok(Err(ChangeRefusal::Invalid(text)));
         };
-        if system.context.rules() < setting.since {
-            return Ok(Err(ChangeRefusal::RulesNeeded));
-        }
         let change = OperatorChange::Setting(name.clone(), value);
         driver.order_lock.admit(&change, system.context.now_ns)?;
         if setting.among(&explicit) == value || setting.check(value).is_err() {
@@ -242,19 +231,14 @@ impl Changes {
 }
 
 impl PlacementDriver {
-    /// Returns the driver, or fails if it cannot answer a request at present. Returns `Ok(None)` if the cluster version
-    /// (`Rules`) is too old for membership changes.
+    /// Returns the driver, or fails if it cannot answer a request at present.
     fn for_request<'a, S: Environment>(
         slot: &'a mut Option<Box<Self>>,
         system: &mut SystemGroup<'_, S>,
-    ) -> Result<Option<&'a mut Self>, Refusal> {
-        if system.context.rules() < Rules::MEMBERS {
-            system.require_leader()?;
-            return Ok(None);
-        }
+    ) -> Result<&'a mut Self, Refusal> {
         let driver = Self::current(slot, system)?;
         driver.require_up_to_date(system)?;
-        Ok(Some(driver))
+        Ok(driver)
     }
 
     /// Refreshes the liveness of the nodes, so that a request can be checked. Fails with `NOT_READY` if no quorum of
@@ -298,9 +282,6 @@ impl PlacementDriver {
             false => self.constrained_layout(system.context, offers),
         };
         let mirror = &self.mirror;
-        let supports_growth = system
-            .replica()
-            .is_some_and(|it| it.machine.host.rules() >= Rules::GROWTH);
         Ok(match order {
             Order::Move { group, from, to } => {
                 orders::move_replica(mirror, &layout, *group, *from, *to).map(edits_of)
@@ -319,14 +300,11 @@ impl PlacementDriver {
                 edits.extend(edits_of(plan));
                 Ok(edits)
             }),
-            Order::Grow { .. } if !supports_growth => Err(ChangeRefusal::RulesNeeded),
             Order::Grow { keyspace, replicas } => groups_of(system, keyspace)?
                 .and_then(|groups| growth::raise_targets(mirror, &groups, *replicas)),
             Order::Rebalance => {
                 let plan = orders::rebalance(mirror, &mut layout);
-                let leaders =
-                    supports_growth.then(|| leaders::even_out(mirror, &mut layout, &plan));
-                let leaders = leaders.into_iter().flatten();
+                let leaders = leaders::even_out(mirror, &mut layout, &plan).into_iter();
                 let mut edits = edits_of(plan);
                 edits.extend(leaders.map(|(id, node)| (id, Edit::PreferredLeader(node))));
                 Ok(edits)

@@ -115,12 +115,7 @@ impl Sample {
                 .copied()
                 .unwrap_or(Liveness::Live)
         };
-        let layout = Layout::new(
-            &mirror,
-            liveness,
-            self.shard_groups_max,
-            margay_types::Rules::NEWEST,
-        );
+        let layout = Layout::new(&mirror, liveness, self.shard_groups_max);
         (mirror, layout)
     }
 

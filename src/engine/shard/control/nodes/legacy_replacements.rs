@@ -26,7 +26,7 @@ impl<D: Disk> NodeTableCopy<D> {
     /// Does nothing in these cases:
     ///
     /// * This node has a node table.
-    /// * The cluster version is below 4 (`Rules::HEALING`).
+    /// * The replica's version is below 4 (`Rules::HEALING`).
     /// * The replica is still replaying old entries. The manifest's `created_up_to` is the index up to which this node
     ///   has already acted on the log of group 0.
     pub(crate) fn learn_replacements<S: Environment<Disk = D>>(
@@ -37,7 +37,7 @@ impl<D: Disk> NodeTableCopy<D> {
     ) {
         let group = system.replica();
         let applied = group.map_or(Index::ZERO, |group| group.machine.host.applied_index());
-        if system.context.rules() < Rules::HEALING
+        if group.is_none_or(|it| it.machine.host.rules() < Rules::HEALING)
             || applied < manifest.current().created_up_to
             || self.has_table()
         {

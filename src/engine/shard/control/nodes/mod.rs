@@ -253,14 +253,8 @@ impl<D: Disk> NodeTableCopy<D> {
     }
 
     /// Starts a background write of the copy, if the files are out of date. Only shard 0 writes, one write at a time.
-    ///
-    /// The node's disk format must be that of cluster version 6 (`Rules::MEMBERS`) or newer. If it is older, this
-    /// requests the upgrade and writes nothing yet.
     pub(crate) fn persist<S: Environment<Disk = D>>(&mut self, context: &mut ShardContext<S>) {
-        if context.facts.shard != ShardId::FIRST
-            || !self.is_dirty
-            || !context.format.request(Rules::MEMBERS)
-        {
+        if context.facts.shard != ShardId::FIRST || !self.is_dirty {
             return;
         }
         let Some(mut files) = self.files.take() else {
@@ -340,17 +334,17 @@ pub(super) fn applied_table<S: Environment>(system: &mut SystemGroup<'_, S>) -> 
     Some(NodeTable::new(Revision::new(history, changed), rows))
 }
 
-/// Sends `frame` to shard 0 of each connected node whose binary supports node tables.
+/// Sends `frame` to shard 0 of each connected node.
 pub(super) fn send_to_first_shards<S: Environment>(context: &mut ShardContext<S>, frame: &[u8]) {
     for peer in context.peers.connected() {
         send_to_first_shard(context, peer, frame);
     }
 }
 
-/// Sends `frame` to the peer `to`, but only if that peer is a shard 0 and its binary supports node tables.
+/// Sends `frame` to the peer `to`, but only if that peer is a shard 0.
 fn send_to_first_shard<S: Environment>(context: &mut ShardContext<S>, to: PeerId, frame: &[u8]) {
-    let supports_tables = context.peers.newest_rules_of(to.node) >= Some(Rules::MEMBERS);
-    if to.shard == ShardId::FIRST && supports_tables && !frame.is_empty() {
+    let is_connected = context.peers.newest_rules_of(to.node).is_some();
+    if to.shard == ShardId::FIRST && is_connected && !frame.is_empty() {
         context.outbox.send_peer(to, frame);
     }
 }

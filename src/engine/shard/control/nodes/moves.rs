@@ -16,7 +16,7 @@
 //!   which process answers at an address.
 //! * `find_copied_node` and `is_suspect` recognise messages from a copy that was recovered by force.
 //!
-//! Moves are counted from cluster version 11 (`Rules::TRUST`) on. An `Incarnation` is the id of a data directory.
+//! An `Incarnation` is the id of a data directory.
 //! `NodeTableCopy` is this node's local node table, and has nothing to do with copied directories.
 
 use crate::shard::control::manifest::Manifest;
@@ -28,7 +28,7 @@ use crate::shard::parts::{Environment, PeerId};
 use crate::shard::repair::Repairs;
 use crate::shard::replica::ShardContext;
 use crate::storage::Disk;
-use margay_types::{NodeId, Rules, ShardId};
+use margay_types::{NodeId, ShardId};
 use margay_wire::admin::{MoveCounts, MovesConfirm, NodeEnd, NodeRow, NodeTable};
 use margay_wire::hello::Counts;
 use margay_wire::refusal::Refusal;
@@ -52,13 +52,8 @@ pub(crate) fn node_locations<S: Environment>(
         .given_up
         .iter()
         .filter(|_| context.facts.shard == ShardId::FIRST);
-    // A node is contested if a process that claimed to be that node was recently refused. Probe such nodes only from
-    // cluster version `Rules::TRUST` on. An older binary would mistake the probe for a peer, and close its existing
-    // connection to this node.
-    let contested = twins
-        .contested(context)
-        .into_iter()
-        .filter(|_| context.rules() >= Rules::TRUST);
+    // A node is contested if a process that claimed to be that node was recently refused.
+    let contested = twins.contested(context).into_iter();
     let contested = contested.filter_map(|node| nodes.row_by_node(node));
     let mut keys = 1..;
     let mut to_probe = |row: &NodeRow| probe_address(keys.next().unwrap_or_default(), row);
@@ -70,11 +65,6 @@ pub(crate) fn node_locations<S: Environment>(
         is_moved: nodes
             .row_by_incarnation(own)
             .is_some_and(|it| it.move_count > 0),
-        has_moves: nodes
-            .rows
-            .iter()
-            .chain(&nodes.given_up)
-            .any(|it| it.move_count > 0),
         given_up: given_up.map(&mut to_probe).collect(),
         contested: contested.map(&mut to_probe).collect(),
         moved_away: twins.to_disconnect(context),
@@ -118,8 +108,7 @@ pub(super) fn given_up(table: &NodeTable) -> Vec<NodeRow> {
 
 impl<D: Disk> NodeTableCopy<D> {
     /// Records the move counts that the operator's command confirms, and returns all known counts. Fails with
-    /// `NOT_READY` until the counts are durable, so the command repeats the request. Returns `Ok(None)` if the node's
-    /// disk format is too old to count moves.
+    /// `NOT_READY` until the counts are durable, so the command repeats the request.
     pub(crate) fn confirm_moves<S: Environment<Disk = D>>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
@@ -127,11 +116,6 @@ impl<D: Disk> NodeTableCopy<D> {
         repairs: &Repairs,
         MovesConfirm(moves): MovesConfirm,
     ) -> Result<Option<MoveCounts>, Refusal> {
-        // Until the disk format is raised, the node can be downgraded. The older binary sends no count, and would be
-        // refused forever.
-        if !system.context.format.covers(Rules::TRUST) {
-            return Ok(None);
-        }
         let (own, boot_id) = (
             system.context.facts.incarnation,
             system.context.facts.boot_id,
@@ -253,7 +237,6 @@ fn was_heard_recently<S: Environment>(context: &ShardContext<S>, node: NodeId) -
 ///
 /// * Its `counts` show more moves or recoveries than this node knows.
 /// * `node` was heard recently.
-/// * The cluster version is at least `Rules::TRUST`.
 pub(crate) fn is_suspect<S: Environment>(
     context: &ShardContext<S>,
     node: NodeId,
@@ -265,6 +248,5 @@ pub(crate) fn is_suspect<S: Environment>(
         .map_or(0, |it| it.move_count)
         .max(nodes.confirmed_moves(node));
     let is_ahead = counts.moves > moves || counts.recoveries > nodes.recovery_count();
-    // Before cluster version `Rules::TRUST`, the node's address is not probed, so the suspicion could never be cleared.
-    is_ahead && context.rules() >= Rules::TRUST && was_heard_recently(context, node)
+    is_ahead && was_heard_recently(context, node)
 }

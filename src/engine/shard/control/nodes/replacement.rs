@@ -14,8 +14,7 @@
 //! because the node learns about the cluster from it.
 //!
 //! If the new node restarts before it has that replica, it may no longer know its peers. They send it the node table
-//! (the list of the cluster's nodes) when they connect. Clusters older than cluster version 6 have no node table, so
-//! there the operator must repeat the command.
+//! (the list of the cluster's nodes) when they connect.
 
 use super::applied_table;
 use super::requests::{change_nodes, is_connected};
@@ -26,9 +25,8 @@ use crate::shard::control::nodes::NodeTableCopy;
 use crate::shard::control::{NOT_READY, SystemGroup};
 use crate::shard::parts::Environment;
 use crate::storage::Disk;
-use crate::storage::node_manifest::format_of;
-use margay_types::{Incarnation, Index, Revision, Rules};
-use margay_wire::admin::system::{Directory, PlaceChange, Places};
+use margay_types::{Incarnation, Index, Revision};
+use margay_wire::admin::system::PlaceChange;
 use margay_wire::admin::{
     CLUSTER_NODES_MAX, Formation, MapNode, NodeAddress, NodeChange, NodeChangeRequest,
     NodeReplaced, NodeRow, NodeTable, Welcome,
@@ -87,7 +85,7 @@ impl<D: Disk> NodeTableCopy<D> {
             return JoinOutcome::Answered(NodeReplaced::OtherCluster { cluster, name });
         }
         founding.reserve_for_joining(welcome.cluster, welcome.name.clone());
-        let has_started = manifest.try_write_in_format(system, format_of(Rules::HEALING), |it| {
+        let has_started = manifest.try_write(system, |it| {
             it.cluster = welcome.cluster;
             it.cluster_name = welcome.name;
             it.node = welcome.node;
@@ -107,8 +105,9 @@ impl<D: Disk> NodeTableCopy<D> {
 /// If the change is valid but not applied yet, proposes it and fails with `NOT_READY`, so that the requester repeats
 /// the request. Once the change is applied, returns `InForce`.
 ///
-/// Clusters with a node table use `replace_row`. In older clusters, the query `Directory` lists the nodes, `Places`
-/// lists the past replacements, and the command `PlaceChange` makes a new one.
+/// If the new directory already has a row, the request is a repetition, which may correct the address. The answer is
+/// `OtherCluster` if that row cannot stem from this request: it has another node number, is marked as gone, or belongs
+/// to a founding node (`since` is zero).
 pub(crate) fn replace_directory<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     changes: &mut Changes,
@@ -117,58 +116,8 @@ pub(crate) fn replace_directory<S: Environment>(
     new: MapNode,
 ) -> Result<NodeReplaced, Refusal> {
     system.require_leader()?;
-    if system.context.rules() < Rules::HEALING {
-        return Ok(NodeReplaced::RulesNeeded(Rules::HEALING));
-    }
-    if let Some(table) = applied_table(system) {
-        return replace_row(system, changes, manifest, &table, PlaceChange { lost, new });
-    }
-    let nodes = system.ask(&Directory)?.nodes;
-    let replacements = system.ask(&Places)?;
-    let replacement = replacements.into_iter().find(|it| it.node == new);
-    if let Some(replacement) = replacement {
-        return Ok(NodeReplaced::InForce(Welcome {
-            cluster: manifest.current().cluster,
-            name: manifest.current().cluster_name.clone(),
-            founders: manifest.current().founders,
-            node: new.node,
-            since: replacement.since,
-            nodes,
-        }));
-    }
-    if nodes.iter().any(|node| node.incarnation == new.incarnation) {
-        return Ok(NodeReplaced::OtherCluster {
-            cluster: manifest.current().cluster,
-            name: manifest.current().cluster_name.clone(),
-        });
-    }
-    let mut known = nodes.iter();
-    if !known.any(|node| (node.node, node.incarnation) == (new.node, lost)) {
-        return Ok(NodeReplaced::NoSuchNode);
-    }
-    // Refuse to replace this node or a connected peer, because neither is lost. `newest_rules_of` returns `Some` for a
-    // connected peer.
-    if new.node == manifest.current().node
-        || system.context.peers.newest_rules_of(new.node).is_some()
-    {
-        return Ok(NodeReplaced::Connected);
-    }
-    system.propose(None, &PlaceChange { lost, new })?;
-    Err(NOT_READY)
-}
-
-/// Implements `replace_directory` for a cluster that has a node table.
-///
-/// If the new directory already has a row, the request is a repetition, which may correct the address. The answer is
-/// `OtherCluster` if that row cannot stem from this request: it has another node number, is marked as gone, or belongs
-/// to a founding node (`since` is zero).
-fn replace_row<S: Environment>(
-    system: &mut SystemGroup<'_, S>,
-    changes: &mut Changes,
-    manifest: &Manifest<S::Disk>,
-    table: &NodeTable,
-    change: PlaceChange,
-) -> Result<NodeReplaced, Refusal> {
+    let table = &applied_table(system).ok_or(NOT_READY)?;
+    let change = PlaceChange { lost, new };
     let new = &change.new;
     if let Some(row) = table.row_of(new.incarnation) {
         if row.node != new.node || row.is_gone() || row.since == Index::ZERO {

@@ -14,7 +14,7 @@ use crate::shard::parts::Environment;
 use crate::shard::repair::Repairs;
 use crate::shard::replica::ShardContext;
 use crate::storage::Disk;
-use margay_types::{Incarnation, Rules};
+use margay_types::Incarnation;
 use margay_wire::admin::system::NodeChangeCheck;
 use margay_wire::admin::{
     AddressesSet, KnownNodes, NodeChange, NodeChangeAnswer, NodeChangeRequest, NodeChanged,
@@ -63,10 +63,6 @@ impl<D: Disk> NodeTableCopy<D> {
         let table = self
             .peer_table(system, manifest, repairs)
             .ok_or(Refusal::NotFormed)?;
-        if system.context.rules() < Rules::MEMBERS && !system.context.format.covers(Rules::MEMBERS)
-        {
-            return Ok(Err(NodeRefusal::RulesNeeded));
-        }
         if let Some(error) =
             (addresses.iter()).find_map(|it| check_address("address", &it.address).err())
         {

@@ -13,10 +13,10 @@ use crate::shard::control::recovery::promised_ballot::PromisedBallot;
 use crate::shard::parts::{Environment, Requester};
 use crate::shard::stored::NewReplica;
 use margay_machine::Settings;
-use margay_types::{GroupId, History, Index, Rules};
+use margay_types::{GroupId, History, Index};
 use margay_wire::admin::placement::PlacementsRead;
 use margay_wire::admin::system::{Creations, InitialSettings};
-use margay_wire::admin::{GroupsCountOn, RecoveryAnswer, RecoveryRestart, ReplicaRecovered};
+use margay_wire::admin::{GroupsCountOn, RecoveryAnswer, RecoveryRestart};
 use margay_wire::refusal::Refusal;
 
 /// Plans the restart of the lost group `id` on this node, and returns the description of its new, empty replica. `run`
@@ -29,10 +29,6 @@ pub(crate) fn plan_restart<S: Environment>(
 ) -> Result<Result<NewReplica, RecoveryAnswer>, Refusal> {
     if let Some(greater) = promise.observe_run(system.context, run)? {
         return Ok(Err(RecoveryAnswer::Outvoted(greater)));
-    }
-    if system.context.rules() < Rules::MEMBERS {
-        let needed = ReplicaRecovered::RulesNeeded(Rules::MEMBERS);
-        return Ok(Err(RecoveryAnswer::Step(needed)));
     }
     let creations = system.ask(&Creations { above: Index::ZERO })?.creations;
     let creation = creations.into_iter().find(|creation| creation.group == id);
@@ -55,7 +51,6 @@ pub(crate) fn plan_restart<S: Environment>(
     // part of those numbers is the *era*, so raise it. Add two for each known recovery: one for that recovery, and one
     // in case the group had another that it never reported to group 0.
     let initial = settings.as_deref().and_then(Settings::decode);
-    let initial = initial.filter(|_| system.context.rules() >= Rules::READERS);
     let in_new_era =
         initial.map(|it| it.encode_in_era(it.era().saturating_add(recoveries.saturating_mul(2))));
     new_replica.set_settings(&in_new_era.or(settings));
@@ -80,7 +75,7 @@ pub(crate) fn skip_group_ids<S: Environment>(
     request: GroupsCountOn,
 ) -> Result<(), Refusal> {
     system.require_leader()?;
-    if request.0 != system.context.cluster || system.context.rules() < Rules::MEMBERS {
+    if request.0 != system.context.cluster {
         return Err(Refusal::BadRequest);
     }
     system.propose(Some(to), &request)

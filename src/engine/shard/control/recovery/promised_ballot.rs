@@ -11,8 +11,8 @@ use crate::shard::control::SystemGroup;
 use crate::shard::control::manifest::Manifest;
 use crate::shard::parts::Environment;
 use crate::shard::replica::ShardContext;
+use margay_types::Ballot;
 use margay_types::mutant::{self, Mutant};
-use margay_types::{Ballot, Rules};
 use margay_wire::admin::{RecoveryPromise, Run};
 use margay_wire::refusal::Refusal;
 
@@ -46,9 +46,7 @@ impl PromisedBallot {
     ) -> Result<Ballot, Refusal> {
         self.observe_run(system.context, request.0)?;
         let promised = self.ballot;
-        if manifest.current().promised_ballot == promised
-            || !system.context.format.covers(Rules::MEMBERS)
-        {
+        if manifest.current().promised_ballot == promised {
             return Ok(promised);
         }
         manifest.try_write(system, |it| it.promised_ballot = promised);

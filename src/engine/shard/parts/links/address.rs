@@ -54,9 +54,6 @@ pub struct NodeLocations {
     /// Whether this node was ever moved to another address. If so, it may be a copy, and does not send its table to the
     /// nodes in `given_up`.
     pub is_moved: bool,
-    /// Whether any node was ever moved. If so, this node withholds its table from those nodes in `given_up` that run an
-    /// old binary. Such a binary would accept even the table of a copy.
-    pub has_moves: bool,
     /// The addresses of former nodes that may not know of a forced recovery, for example because it excluded them. If
     /// such a node runs again, it exits when it receives the table of nodes. The list is empty except on shard 0.
     pub given_up: Vec<PeerAddress>,

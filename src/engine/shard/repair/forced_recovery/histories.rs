@@ -31,7 +31,7 @@ use crate::shard::repair::forced_recovery::Replicas;
 use crate::shard::replica::{Groups, ShardContext};
 use crate::shard::stored::NewReplica;
 use margay_raft::{Lineage, Position, Standing};
-use margay_types::{GroupId, History, Index, NodeId, Recovery, ReplicaNumber, Rules};
+use margay_types::{GroupId, History, Index, NodeId, Recovery, ReplicaNumber};
 use margay_wire::admin::LogEnd;
 use margay_wire::peer::HistoryMessage;
 use std::collections::{BTreeMap, BTreeSet};
@@ -192,7 +192,7 @@ impl OtherHistories {
         }
         let own = local_history(groups, context, repairs, id).map(|own| own.number);
         if own.is_none_or(|own| own == History::number_of(number)) {
-            if !is_split_and_abandoned(groups, context, id, number) {
+            if !is_split_and_abandoned(groups, id, number) {
                 return Succession::SameHistory;
             }
             self.removed.insert(id);
@@ -366,18 +366,12 @@ fn local_history<S: Environment>(
 ///
 /// No operator has agreed to give up the entries of such a replica. The result is `false` for a split replica that an
 /// operator is replacing, because that replica still has a leader.
-fn is_split_and_abandoned<S: Environment>(
-    groups: &Groups,
-    context: &ShardContext<S>,
-    id: GroupId,
-    recovery_number: u32,
-) -> bool {
-    let is_abandoned = groups.get(&id).is_some_and(|group| {
+fn is_split_and_abandoned(groups: &Groups, id: GroupId, recovery_number: u32) -> bool {
+    groups.get(&id).is_some_and(|group| {
         group.replica.standing() == Standing::Split
             && group.replica.leader().is_none()
             && group.recovery_number() == recovery_number
-    });
-    is_abandoned && context.format.covers(Rules::MEMBERS)
+    })
 }
 
 /// Says whether the histories allow an invited replica to replace the node's existing replica.

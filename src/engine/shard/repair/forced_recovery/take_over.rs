@@ -22,7 +22,7 @@ use crate::shard::replica::{Group, Groups, ShardContext};
 use crate::storage::recovery::GroupStatus;
 use crate::storage::{Sequence, record};
 use margay_raft::{Member, Standing};
-use margay_types::{Ballot, GroupId, Index, NodeId, Random, ReplicaNumber, Rules};
+use margay_types::{Ballot, GroupId, Index, NodeId, Random, ReplicaNumber};
 use margay_wire::admin::{
     LogEnd, RecoverStep, RecoveryAction, RecoveryAnswer, RecoveryStep, ReplicaCondition,
     ReplicaRecover, ReplicaRecovered, Survivor,
@@ -161,9 +161,6 @@ impl TakeOvers {
         if replicas.context.cluster.is_zero() {
             return Err(Refusal::NotFormed);
         }
-        if !replicas.context.format.covers(Rules::HEALING) {
-            return Ok(ReplicaRecovered::RulesNeeded(Rules::HEALING));
-        }
         let Some(survivor) = survivor_of(replicas, self, histories, id).filter(|it| !it.is_unknown)
         else {
             return Ok(ReplicaRecovered::NoReplica);
@@ -239,9 +236,6 @@ impl TakeOvers {
         });
         let answer = match step {
             RecoverStep::Look => ReplicaRecovered::Found(remains.clone()),
-            _ if !replicas.context.format.covers(Rules::HEALING) => {
-                ReplicaRecovered::RulesNeeded(Rules::HEALING)
-            }
             _ if survivor.is_unknown => ReplicaRecovered::NoReplica,
             _ if survivor.is_taking_over => return Err(NOT_READY),
             // The replica is already the only voter, for example because it took over before the process restarted.
@@ -340,21 +334,12 @@ impl TakeOvers {
         {
             return Err(NOT_READY);
         }
-        let mut history = group.full_history();
         let last = group.position_at(group.replica.last_index());
-        if context.format.covers(Rules::MEMBERS) {
-            let random = Random::new(context.facts.seed ^ context.now_ns).next_number();
-            let ballot = request.ballot.unwrap_or(Ballot::default().next(random));
-            let Some(longer) = history.and_at(ballot, last.term, last.index) else {
-                return Ok(RecoveryAnswer::HistoryFull);
-            };
-            history = longer;
-        } else {
-            let number = group.recovery_number() + 1;
-            let written = context.log.record_forced_recovery(id, number);
-            context.fail_on_error(written);
-            group.identity.on_recovered(number);
-        }
+        let random = Random::new(context.facts.seed ^ context.now_ns).next_number();
+        let ballot = request.ballot.unwrap_or(Ballot::default().next(random));
+        let Some(history) = group.full_history().and_at(ballot, last.term, last.index) else {
+            return Ok(RecoveryAnswer::HistoryFull);
+        };
         group.evict_listeners(context, &Refusal::UnknownAttachment, |_| true);
         context.attachments.on_replica_ended(id);
         context.notices.push(Notice::of_forced_recovery(id));

@@ -27,7 +27,7 @@ use crate::shard::parts::{Environment, Notice};
 use crate::shard::replica::checkpoint::decoding::{DecodeFailure, DecodedState};
 use crate::shard::replica::{ColdResult, Group, Groups, ShardContext};
 use margay_machine::{Host, HostError, StopReason, Stopped};
-use margay_types::{GroupId, Rules};
+use margay_types::GroupId;
 use margay_wire::peer::KeptBody;
 use std::collections::BTreeMap;
 
@@ -73,8 +73,7 @@ impl MachineBuilds {
     /// Starts to decode the next checkpoint, unless one is being decoded.
     ///
     /// Each waiting replica also periodically reports to its leader that its machine is being built, so that the leader
-    /// does not send a snapshot. The report is the message `KeptBody::Rebuilds(0)`, which needs the cluster version
-    /// `Rules::KEEPING`.
+    /// does not send a snapshot. The report is the message `KeptBody::Rebuilds(0)`.
     pub(crate) fn maintain<S: Environment>(
         &mut self,
         groups: &Groups,
@@ -91,7 +90,6 @@ impl MachineBuilds {
             };
             if let Some(leader) = group.replica.leader()
                 && *report_ns <= context.now_ns
-                && context.versions.rules() >= Rules::KEEPING
             {
                 *report_ns = context.now_ns + STREAM_REPEAT_NS;
                 group.send_kept(context, leader, &KeptBody::Rebuilds(0));

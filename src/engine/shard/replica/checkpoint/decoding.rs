@@ -41,13 +41,9 @@ impl DecodedState {
         self.host.index() == index && self.header.configuration.0 <= index
     }
 
-    /// Returns the cluster version (`Rules`) that a binary must support to read this checkpoint. A Raft configuration
-    /// that does not fit the first configuration format needs at least `Rules::MEMBERS`.
+    /// Returns the cluster version (`Rules`) that a binary must support to read this checkpoint.
     pub(super) fn required_version(&self) -> Rules {
-        match self.header.configuration.1.fits_version_1() {
-            true => self.host.rules(),
-            false => self.host.rules().max(Rules::MEMBERS),
-        }
+        self.host.rules()
     }
 
     /// Creates the state machine. Returns its host, and the checkpoint's Raft configuration together with the log index

@@ -26,7 +26,7 @@ use crate::storage::payload::{CHUNK_HEADER_BYTES, ChunkHeader};
 use crate::storage::{SpaceLevel, memory_left_for_group, record};
 use margay_machine::StopReason;
 use margay_raft::{Position, RefillMode};
-use margay_types::{GroupId, Index, ReplicaNumber, Rules};
+use margay_types::{GroupId, Index, ReplicaNumber};
 use margay_wire::peer::{StreamBody, StreamMessage, StreamOffer};
 
 impl Group {
@@ -94,11 +94,6 @@ impl Group {
         at: Position,
         offer: StreamOffer,
     ) {
-        // Older binaries must not open a log that contains a received checkpoint. So ignore offers until the node's
-        // on-disk format has been raised to the version that introduced streams, `Rules::HEALING`.
-        if !context.format.request(Rules::HEALING) {
-            return;
-        }
         let accepts_offers = context.now_ns >= self.checkpoints.ignore_offers_until_ns;
         if self.replica.leader() != Some(from) || offer.chunks == 0 || !accepts_offers {
             return;

@@ -17,7 +17,7 @@ use crate::shard::replica::pressure::space::SpaceStatus;
 use crate::shard::replica::{Group, Groups, Leader, ShardContext};
 use crate::storage::SpaceLevel;
 use margay_raft::Position;
-use margay_types::{GroupId, Index, Rules};
+use margay_types::{GroupId, Index};
 
 /// Classifies the amount of log that a replica retains for members that are behind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -74,12 +74,8 @@ impl Group {
     /// * Disk space is short, or the group uses a damaged segment. Space also counts as short if fewer segments are
     ///   left than twice the number that the group's entries occupy.
     ///
-    /// Returns `false` while the cluster version is older than `Rules::HEALING`. Also returns `false` if the group's
-    /// oldest entries must stay anyway, because no checkpoint replaces them yet.
+    /// Returns `false` if the group's oldest entries must stay anyway, because no checkpoint replaces them yet.
     fn stops_waiting_for_members<S: Environment>(&self, context: &ShardContext<S>) -> bool {
-        if context.versions.rules() < Rules::HEALING {
-            return false;
-        }
         let lag_segments = context.log.segments_for_laggards(self.id());
         let is_space_short = context.log.space_level() > SpaceLevel::Free
             || context.log.segments_left() < 2 * lag_segments;

@@ -208,14 +208,11 @@ impl Group {
             .filter(|_| at.index > Index::ZERO && chunks > 0);
         let members = (Index::ZERO, members.ok_or(Refusal::BadRequest)?);
         let preamble = checkpoint_format::encode_preamble(
-            Rules::RESTORING,
+            Rules::FLOOR,
             self.identity.created(),
             description,
             &members,
         );
-        if !context.format.request(Rules::RESTORING) {
-            return Err(NOT_READY);
-        }
         self.drop_incoming(context);
         self.step(context, |core, effects| {
             core.adopt_snapshot_term(at, effects)
@@ -333,7 +330,7 @@ impl Group {
         // `may_append_housekeeping` is false while an entry that the leader appended on its own initiative is
         // unapplied. Such an entry may change the settings. The opening entry is built from the current settings, so it
         // would undo that change.
-        if self.may_append_housekeeping() && context.format.request(Rules::RESTORING) {
+        if self.may_append_housekeeping() {
             let settings = self
                 .machine
                 .host

@@ -19,7 +19,7 @@ use crate::storage::{Disk, LoadedEntries, SpaceLevel, StorageError};
 use margay_machine::StopReason;
 use margay_raft::{Member, MemberProgress, Position, Replica, ReplicationMode};
 use margay_types::mutant::{self, Mutant};
-use margay_types::{Index, ReplicaNumber, Rules};
+use margay_types::{Index, ReplicaNumber};
 use margay_wire::peer::{StreamBody, StreamMessage, StreamOffer};
 
 impl Group {
@@ -79,9 +79,6 @@ impl Leader<'_> {
     /// Ends the streams that are finished, stalled or too costly, and offers the checkpoint to the members that need
     /// it.
     pub(super) fn run_streams<S: Environment>(&mut self, context: &mut ShardContext<S>) {
-        if context.versions.rules() < Rules::HEALING {
-            return;
-        }
         let stopped = self.machine.state.stopped();
         if stopped
             .is_some_and(|it| matches!(it.reason, StopReason::Diverged | StopReason::SkipCameLate))

@@ -31,7 +31,7 @@ use crate::shard::replica::group::members::Routing;
 use crate::shard::replica::{Group, Groups, Leader, ShardContext, Task};
 use chains::{Chain, Dispute, Verdict};
 use margay_machine::{Host, StopReason};
-use margay_types::{GroupId, Index, NodeId, ReplicaNumber, Rules};
+use margay_types::{GroupId, Index, NodeId, ReplicaNumber};
 use margay_wire::peer::{ChainBody, ChainMessage, chains};
 use witnesses::Witnesses;
 
@@ -80,7 +80,7 @@ impl Task for OwnChain {
             || group.must_sync_witnesses()
             || group.can_reach_witness(context)
             || group.has_undecided_reports()
-            || group.needs_split_mark(context)
+            || group.needs_split_mark()
     }
 
     fn run<S: Environment>(group: &mut Group, context: &mut ShardContext<S>) {
@@ -93,12 +93,12 @@ impl Task for OwnChain {
 
 impl Group {
     /// Returns whether this replica is a follower whose running machine has applied entries since the last report.
-    /// Returns `false` while the replica awaits witnesses, and under the first cluster version (`Rules::FIRST`).
+    /// Returns `false` while the replica awaits witnesses.
     fn must_report_chain(&self) -> bool {
         !self.is_leading()
             && !self.awaits_witness()
             && self.machine.state.is_running()
-            && self.machine.host.rules() > Rules::FIRST
+            && !self.is_below_floor()
             && self.machine.host.applied_index() > self.machine.chain.reported
     }
 

@@ -15,7 +15,7 @@ use crate::shard::parts::{Environment, Notice};
 use crate::shard::replica::group::applying::LoadState;
 use crate::shard::replica::{Group, ShardContext};
 use margay_raft::MemberProgress;
-use margay_types::{Index, Rules};
+use margay_types::Index;
 use margay_wire::peer::KeptBody;
 
 /// The reason for a backlog, with the index of the backlog's last entry.
@@ -80,7 +80,7 @@ impl Group {
     }
 
     /// Keeps leadership away from this replica while it replays its log, or while its shard rewrites a damaged log
-    /// segment. Called periodically. Does nothing before cluster version `Rules::KEEPING`.
+    /// segment. Called periodically.
     ///
     /// * A follower sends its leader `KeptBody::Rebuilds`, which normally reports the progress of rebuilding a machine
     ///   from kept entries. The value `u64::MAX` stands for a replay or a rewrite. The leader then prefers other
@@ -88,7 +88,7 @@ impl Group {
     /// * A replaying leader tries to transfer leadership to a member that can serve, unless it was only just elected.
     pub(super) fn avoid_leading<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let is_rewriting = context.log.has_damaged_segments() && self.machine.state.is_running();
-        if !(self.is_replaying() || is_rewriting) || context.versions.rules() < Rules::KEEPING {
+        if !self.is_replaying() && !is_rewriting {
             return;
         }
         if let Some(leader) = self.replica.leader() {

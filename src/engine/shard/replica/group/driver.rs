@@ -21,7 +21,7 @@ use crate::storage::{CachedEntries, EntryLookup, NewEntry};
 use margay_raft::{
     AppendEntries, Effect, EntryKind, EntryView, Message, ProposedEntry, Replica, Standing, WriteId,
 };
-use margay_types::{Index, ReplicaNumber, Rules, Ticks};
+use margay_types::{Index, ReplicaNumber, Ticks};
 use smallvec::SmallVec;
 
 /// `flush` may defer sending entries only while fewer than this many bytes wait for the next disk write. More data
@@ -133,19 +133,6 @@ impl Group {
     /// Cancels the group's alarm.
     pub(crate) fn clear_alarm(&mut self) {
         self.alarm_tick = u64::MAX;
-    }
-
-    /// Enables two checks in the core, each only if the cluster version (`rules`) guarantees that all nodes understand
-    /// its messages:
-    ///
-    /// * From `Rules::HEALING` on, the core detects disks that were rolled back.
-    /// * From `Rules::MEMBERS` on, it also compares *lineages*, which reveal diverged logs.
-    pub(crate) fn enable_log_checks<S: Environment>(&mut self, context: &mut ShardContext<S>) {
-        if context.versions.rules() >= Rules::MEMBERS {
-            self.step(context, Replica::enable_lineages);
-        } else if context.versions.rules() >= Rules::HEALING {
-            self.step(context, Replica::enable_rollback_checks);
-        }
     }
 
     /// Handles a Raft message from another member.
@@ -326,13 +313,10 @@ impl Group {
                 context.fail_on_error(written);
                 context.hurry_write();
             }
-            // `memory` holds the *recollections*: what this replica remembers of the other members. With lineages, they
-            // need a newer disk format. If that format is not in effect yet, or space is short, the write is skipped.
-            // The core then requests it again later.
+            // `memory` holds the *recollections*: what this replica remembers of the other members. If space is short,
+            // the write is skipped. The core then requests it again later.
             Effect::SaveMemory { ref memory } => {
-                let needs_new_format = self.replica.compares_lineages();
-                let lacks_format = needs_new_format && !context.format.request(Rules::MEMBERS);
-                if lacks_format || !context.save_recollections(group, memory) {
+                if !context.save_recollections(group, memory) {
                     self.replica.on_memory_save_failed();
                 }
             }

@@ -184,14 +184,16 @@ impl Group {
     /// Returns the leader's view of this group if the leader can serve commands. Returns a refusal if this replica is
     /// not the leader, or if its machine is stopped, is being rebuilt, or is paused for lack of memory.
     pub(crate) fn require_serving(&mut self) -> Result<Leader<'_>, Refusal> {
-        let load_state = self.load_state;
+        let (load_state, is_below_floor) = (self.load_state, self.is_below_floor());
         let leader = self.require_leader()?;
         leader.machine.state.require_running()?;
         match load_state {
-            LoadState::Rebuilding | LoadState::Paused => Err(Refusal::NotReady {
-                retry_after_ms: crate::limits::NOT_READY_RETRY_MS,
-            }),
-            LoadState::Idle | LoadState::Loading => Ok(leader),
+            LoadState::Idle | LoadState::Loading if !is_below_floor => Ok(leader),
+            LoadState::Idle | LoadState::Loading | LoadState::Rebuilding | LoadState::Paused => {
+                Err(Refusal::NotReady {
+                    retry_after_ms: crate::limits::NOT_READY_RETRY_MS,
+                })
+            }
         }
     }
 

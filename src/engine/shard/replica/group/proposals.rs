@@ -25,7 +25,7 @@ use crate::storage::record;
 use margay_machine::{CommandDigest, CommandView, Outcome, SKIP};
 use margay_raft::{EntryKind, ProposeError};
 use margay_types::mutant::{self, Mutant};
-use margay_types::{Index, Rules, SequenceNumber, SessionId};
+use margay_types::{Index, SequenceNumber, SessionId};
 use margay_wire::refusal::Refusal;
 
 impl Group {
@@ -94,7 +94,7 @@ impl Leader<'_> {
         self.append_with_growth(
             context,
             to,
-            self.entry_kind_of(&header)?,
+            self.entry_kind_of(&header),
             (payload, growth_bytes),
         )?;
         self.state.backoff.on_accepted();
@@ -162,7 +162,7 @@ impl Leader<'_> {
         self.append_with_growth(
             context,
             to,
-            self.entry_kind_of(header)?,
+            self.entry_kind_of(header),
             (payload, growth_bytes),
         )?;
         let output_bytes_max = command.cached_bytes_max;
@@ -176,16 +176,11 @@ impl Leader<'_> {
 
     /// Returns the kind of entry for a command. `CommandKeeping` is for operations whose log entries the machine may
     /// keep as part of its state.
-    ///
-    /// Such a command is refused while the group's cluster version (its *rules*) is older than `Rules::KEEPING`,
-    /// because some members might be unable to keep the entry.
     #[inline]
-    fn entry_kind_of(&self, command: &CommandView<'_>) -> Result<EntryKind, Refusal> {
-        let host = &self.machine.host;
-        match host.keeps(command.operation) {
-            false => Ok(EntryKind::CommandPlain),
-            true if host.rules() >= Rules::KEEPING => Ok(EntryKind::CommandKeeping),
-            true => Err(Refusal::BadOperation),
+    fn entry_kind_of(&self, command: &CommandView<'_>) -> EntryKind {
+        match self.machine.host.keeps(command.operation) {
+            false => EntryKind::CommandPlain,
+            true => EntryKind::CommandKeeping,
         }
     }
 

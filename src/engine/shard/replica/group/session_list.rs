@@ -6,7 +6,6 @@ use crate::shard::parts::{Environment, Requester};
 use crate::shard::replica::{Leader, ShardContext};
 use margay_machine::{ListedSession, SessionNumber};
 use margay_raft::EntryKind;
-use margay_types::Rules;
 use margay_wire::admin::{SessionExpire, SessionListRequest, SessionPage, SessionRow};
 use margay_wire::refusal::Refusal;
 use zerocopy::IntoBytes;
@@ -29,8 +28,7 @@ impl Leader<'_> {
         Ok(SessionPage::new(self.machine.host.rules(), rows, next))
     }
 
-    /// Appends an entry that revokes a session. The operator gets the response when the entry is applied. Refuses the
-    /// request if the group's cluster version (its *rules*) is too old to support revocation.
+    /// Appends an entry that revokes a session. The operator gets the response when the entry is applied.
     pub(crate) fn revoke_session<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -38,9 +36,6 @@ impl Leader<'_> {
         request: &SessionExpire,
     ) -> Result<(), Refusal> {
         self.require_own_term_applied()?;
-        if self.machine.host.rules() < Rules::RESTORING {
-            return Err(Refusal::BadRequest);
-        }
         match self.machine.host.listed_session(request.session) {
             Some(known) if known.view.client == request.client => {}
             Some(_) => return Err(Refusal::UnknownSession),

@@ -24,7 +24,7 @@ use margay_machine::{
 };
 use margay_raft::EntryKind;
 use margay_types::mutant::{self, Mutant};
-use margay_types::{LogTime, Overflow, Rules, SequenceNumber, SessionId};
+use margay_types::{LogTime, Overflow, SequenceNumber, SessionId};
 use margay_wire::client::{Attach, Attached, Attachment as AttachmentNumber, KeepAliveItem};
 use margay_wire::code::Code;
 use margay_wire::refusal::Refusal;
@@ -39,7 +39,7 @@ const NOT_READY: Refusal = Refusal::NotReady {
 /// timeout.
 const LATE_TERM_NS: u64 = SESSION_TIMEOUT_MS_MIN as u64 * 1_000_000 / 4;
 
-/// The grace period in which a new leader expires no session, from `Rules::READERS` on.
+/// The grace period in which a new leader expires no session.
 ///
 /// An election extends each session, but only up to a total limit. After several elections in a row, a client might
 /// otherwise have no time left to reach the new leader.
@@ -66,27 +66,18 @@ impl Group {
         open: &margay_wire::client::Open,
         overflow: Overflow,
     ) -> Result<(), Refusal> {
-        self.require_serving()?.check_open(open, overflow)?;
+        self.require_serving()?.check_open(open)?;
         let owner = self.check_owner(context, to.connection, open.client)?;
         if let Some(owner) = owner {
             self.require_serving()?
                 .check_session_quota(open.client, owner)?;
-        }
-        if self.machine.host.rules() == Rules::FIRST
-            && let Some(session) = self.machine.host.session_of(open.client)
-        {
-            // The client already has a session. Under `Rules::FIRST`, the `Open` entry does not refresh that session,
-            // so count the request as a keep-alive. Under later rules, the entry refreshes it.
-            self.note_session_activity(context, session);
         }
         let payload = Open::new(open.client, open.attempt, open.timeout_ms).with_overflow(overflow);
         let mut leader = self.require_serving()?;
         leader.append_for_session(context, to, EntryKind::Open, payload.as_bytes())?;
         // Log the owner even if the client already has a session. Clients number their attempts to open. A higher
         // number replaces the existing session, and the new session needs an owner too.
-        if let Some(principal) = context.origins.principal(to.connection).map(|it| it.id)
-            && leader.machine.host.rules() >= Rules::ACCESS
-        {
+        if let Some(principal) = context.origins.principal(to.connection).map(|it| it.id) {
             // If this entry cannot be appended, the session gets its owner the next time that it is attached.
             let _ = leader.append_ownership(context, open.client, principal);
         }
@@ -246,13 +237,19 @@ impl Group {
     /// Returns whether this replica may append a *housekeeping entry*, such as a session expiry, a checkpoint or new
     /// settings. It must be a leader whose machine is running and has applied an entry of the current term. The
     /// previous housekeeping entry must be applied too, so that its outcome is known.
-    pub(crate) fn may_append_housekeeping(&self) -> bool {
+    pub(crate) fn is_housekeeping_applied(&self) -> bool {
         let applied = self.machine.host.applied_index();
         let is_previous_applied = |state: &LeaderState| state.last_housekeeping <= applied;
         self.leader_state().is_some_and(is_previous_applied)
             && self.has_applied_own_term()
             && self.machine.state.is_running()
             && !self.is_set_aside()
+    }
+
+    /// Returns whether this replica may append an entry on its own initiative: `is_housekeeping_applied` holds, and the
+    /// group is not below the floor.
+    pub(crate) fn may_append_housekeeping(&self) -> bool {
+        self.is_housekeeping_applied() && !self.is_below_floor()
     }
 
     /// Returns when the next refresh entry, session expiry or *tick entry* (an empty entry that lets timers fire) is
@@ -296,21 +293,10 @@ impl Group {
 }
 
 impl Leader<'_> {
-    /// Validates a request to open a session. `overflow` says what happens if the session has too many pending events.
-    fn check_open(
-        &self,
-        open: &margay_wire::client::Open,
-        overflow: Overflow,
-    ) -> Result<(), Refusal> {
+    /// Validates a request to open a session.
+    fn check_open(&self, open: &margay_wire::client::Open) -> Result<(), Refusal> {
         if !(SESSION_TIMEOUT_MS_MIN..=SESSION_TIMEOUT_MS_MAX).contains(&open.timeout_ms) {
             return Err(Refusal::BadRequest);
-        }
-        if overflow != Overflow::default() && self.machine.host.rules() < Rules::EVENTS {
-            return Err(if self.has_applied_own_term() {
-                Refusal::BadRequest
-            } else {
-                NOT_READY
-            });
         }
         if Open::is_keyed(open.attempt) {
             return self.check_keyed_open(open);
@@ -330,14 +316,11 @@ impl Leader<'_> {
         Ok(())
     }
 
-    /// Validates a request to open a *keyed* session, which represents an idempotency key. Such sessions are refused
-    /// before `Rules::TRUST`, where a second request with the same key could replace the session of the first.
+    /// Validates a request to open a *keyed* session, which represents an idempotency key.
     fn check_keyed_open(&self, open: &margay_wire::client::Open) -> Result<(), Refusal> {
         let host = &self.machine.host;
         if !self.has_applied_own_term() {
             Err(NOT_READY)
-        } else if host.rules() < Rules::TRUST {
-            Err(Refusal::BadRequest)
         } else if !host.has_place_for_key(open.client) {
             Err(Refusal::TooManySessions)
         } else {
@@ -398,8 +381,7 @@ impl Leader<'_> {
         Ok(())
     }
 
-    /// Records when this leader begins to serve sessions. From `Rules::READERS` on, also starts the grace period
-    /// `TERM_GRACE_NS`.
+    /// Records when this leader begins to serve sessions, and starts the grace period `TERM_GRACE_NS`.
     ///
     /// The no-op entry that begins a term extends the sessions, counting from the time at which it was appended. But
     /// clients cannot attach until it is applied. If that took long, `serving_since` is set, so that the delay does not
@@ -411,10 +393,8 @@ impl Leader<'_> {
         let now = self.state.clock.now(context.observed_time);
         let is_late = self.machine.host.log_time().plus_ns(LATE_TERM_NS) < now;
         self.state.serving_since = is_late.then_some(now);
-        if self.machine.host.rules() >= Rules::READERS {
-            self.state.keep_alives.hasten(now);
-            self.state.no_expiry_before = now.plus_ns(TERM_GRACE_NS);
-        }
+        self.state.keep_alives.hasten(now);
+        self.state.no_expiry_before = now.plus_ns(TERM_GRACE_NS);
     }
 
     /// Appends the refresh entry if it is due, and then an entry that expires the sessions that have timed out. Expires
@@ -504,9 +484,18 @@ impl Leader<'_> {
         kind: EntryKind,
         payload: &[u8],
     ) {
-        if !context.log.make_space(record::record_bytes(payload.len())) {
-            return;
+        if context.log.make_space(record::record_bytes(payload.len())) {
+            self.append_admitted_housekeeping(context, kind, payload);
         }
+    }
+
+    /// Like `append_housekeeping`, for an entry for which the caller has made space.
+    pub(crate) fn append_admitted_housekeeping<S: Environment>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        kind: EntryKind,
+        payload: &[u8],
+    ) {
         if let Ok(index) = self.append(context, kind, payload) {
             self.state.last_housekeeping = index;
         }

@@ -12,13 +12,13 @@
 //! A leader that fails thus loses at most half of the time for which it has led, or one second if that is more. This
 //! assumes that its tick entries were committed promptly.
 //!
-//! Tick entries are appended only while a timer exists or, from cluster version `Rules::READERS` on, a session is open.
+//! Tick entries are appended only while a timer exists or a session is open.
 
 use crate::shard::parts::Environment;
 use crate::shard::replica::{Group, Leader, ShardContext};
 use margay_raft::EntryKind;
+use margay_types::LogTime;
 use margay_types::mutant::{self, Mutant};
-use margay_types::{LogTime, Rules};
 
 /// The shortest interval between periodic tick entries.
 const TICK_INTERVAL_NS_MIN: u64 = 1_000_000_000;
@@ -43,7 +43,7 @@ impl Group {
             self.leader_state()?.last_tick_entry <= self.machine.host.applied_index();
         let is_serving =
             self.has_applied_own_term() && self.machine.state.is_running() && !self.is_set_aside();
-        (is_previous_applied && is_serving).then_some(due)
+        (is_previous_applied && is_serving && !self.is_below_floor()).then_some(due)
     }
 
     /// Returns the log time that an entry would get now, or `None` if this replica is not the leader.
@@ -61,8 +61,7 @@ impl Group {
     fn periodic_tick_due(&self) -> Option<LogTime> {
         let (host, last_entry_time) = (&self.machine.host, self.tail.time_max);
         let led_ns = last_entry_time.since_ns(self.leader_state()?.clock.inherited());
-        let has_aging_sessions = host.rules() >= Rules::READERS && host.session_count() > 0;
-        (has_aging_sessions || host.tick_due().is_some()).then(|| {
+        (host.session_count() > 0 || host.tick_due().is_some()).then(|| {
             last_entry_time.plus_ns(led_ns.clamp(TICK_INTERVAL_NS_MIN, TICK_INTERVAL_NS_MAX))
         })
     }

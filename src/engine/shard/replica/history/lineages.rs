@@ -12,7 +12,7 @@ use crate::shard::parts::{Environment, Notice, PeerId};
 use crate::shard::replica::{Group, Groups, ShardContext};
 use margay_machine::StopReason;
 use margay_raft::{LineageMessage, Replica, Standing};
-use margay_types::{ReplicaNumber, Rules};
+use margay_types::ReplicaNumber;
 use margay_wire::peer::{lineage, write_lineage};
 
 /// Handles a lineage message from a peer. The message may show the Raft core that entries which it truncated earlier
@@ -64,18 +64,14 @@ impl Group {
         stopped.is_some_and(|stopped| stopped.reason == StopReason::WentBack)
     }
 
-    /// Returns whether the replica's log is a mix, but the replica is not marked as split yet. Returns `false` while
-    /// the cluster version (the *rules*) is too old to support that mark.
-    pub(crate) fn needs_split_mark<S: Environment>(&self, context: &ShardContext<S>) -> bool {
-        self.is_log_mixed()
-            && self.replica.standing() != Standing::Split
-            && context.versions.rules() >= Rules::HEALING
+    /// Returns whether the replica's log is a mix, but the replica is not marked as split yet.
+    pub(crate) fn needs_split_mark(&self) -> bool {
+        self.is_log_mixed() && self.replica.standing() != Standing::Split
     }
 
-    /// Marks the replica as split if `needs_split_mark` holds. The mark needs the disk format of `Rules::HEALING`.
-    /// Until that format is in effect, this only requests it.
+    /// Marks the replica as split if `needs_split_mark` holds.
     pub(crate) fn mark_split_if_mixed<S: Environment>(&mut self, context: &mut ShardContext<S>) {
-        if self.needs_split_mark(context) && context.format.request(Rules::HEALING) {
+        if self.needs_split_mark() {
             self.step(context, Replica::on_diverged_commits);
         }
     }

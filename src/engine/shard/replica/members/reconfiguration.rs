@@ -24,7 +24,7 @@ use crate::shard::replica::members::next_step::{Fitness, NextStep, StepPlanner, 
 use crate::shard::replica::{Group, Leader, ShardContext, Task};
 use margay_raft::{ChangeError, LearnerIntent, Member, MemberProgress, TargetMembers};
 use margay_types::mutant::{self, Mutant};
-use margay_types::{GroupId, Index, NodeId, ReplicaNumber, Revision, Rules};
+use margay_types::{GroupId, Index, NodeId, ReplicaNumber, Revision};
 use margay_wire::peer::{Filling, Hold, Report, StepMessage, Wishes};
 
 /// For this long after an invitation, the leader probes the new replica on every `poll_change`, instead of waiting for
@@ -106,18 +106,12 @@ impl Group {
         if has_old_encoding && leader.replica.configuration_index() == Index::ZERO {
             return;
         }
-        // Reports and proofs of removal need the cluster version (*rules*) `MEMBERS`. A configuration that needs the
-        // newer encoding implies that version.
-        let are_reports_supported = !has_old_encoding || context.versions.rules() >= Rules::MEMBERS;
         let former_nodes = leader.replica.committed_configuration().members();
-        let former_nodes: Vec<NodeId> = former_nodes
-            .map(|it| it.node)
-            .filter(|_| are_reports_supported)
-            .collect();
+        let former_nodes: Vec<NodeId> = former_nodes.map(|it| it.node).collect();
         let id = leader.id();
         let change = leader.ensure_change(context);
         change.former_nodes.extend(former_nodes);
-        change.is_unacknowledged = are_reports_supported && id != GroupId::SYSTEM;
+        change.is_unacknowledged = id != GroupId::SYSTEM;
         change.invited_ns = None;
         context
             .steps
@@ -378,11 +372,10 @@ impl Leader<'_> {
     }
 
     /// Sends the pending proofs of removal, and plans the next step. Does neither and returns `None` while the previous
-    /// step is in progress, or while a request waits for an upgrade of the node's disk format.
+    /// step is in progress.
     fn next_step<S: Environment>(&mut self, context: &mut ShardContext<S>) -> Option<NextStep> {
         let mut request = self.change_request().cloned();
-        let is_allowed = request.is_none() || context.format.request(Rules::MEMBERS);
-        if !self.is_between_steps() || !is_allowed {
+        if !self.is_between_steps() {
             return None;
         }
         let change = self.ensure_change(context);

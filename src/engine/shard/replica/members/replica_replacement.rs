@@ -28,7 +28,7 @@ use margay_raft::{
     TargetMembers,
 };
 use margay_types::mutant::{self, Mutant};
-use margay_types::{Index, NodeId, ReplicaNumber, Rules};
+use margay_types::{Index, NodeId, ReplicaNumber};
 use margay_wire::admin::{Intent, ReplaceRefusal, ReplaceStep, Replacement, ReplicaReplace};
 use margay_wire::peer::Invitation;
 use margay_wire::refusal::Refusal;
@@ -104,7 +104,7 @@ impl Group {
         context: &mut ShardContext<S>,
         request: &ReplicaReplace,
     ) -> Result<Replacement, Refusal> {
-        match self.require_leader()?.plan_replacement(context, request)? {
+        match self.require_leader()?.plan_replacement(request)? {
             Plan::Answer(answer) => Ok(answer),
             Plan::Begin(pending) => self.begin_replacing(context, pending),
         }
@@ -171,11 +171,7 @@ impl Group {
 impl Leader<'_> {
     /// Decides how to handle `request`, without changing anything. `request.replica`, if given, is the number of the
     /// replica to replace.
-    fn plan_replacement<S: Environment>(
-        &self,
-        context: &ShardContext<S>,
-        request: &ReplicaReplace,
-    ) -> Result<Plan, Refusal> {
+    fn plan_replacement(&self, request: &ReplicaReplace) -> Result<Plan, Refusal> {
         let configuration = self.replica.configuration();
         let pending = PendingReplacement::at(configuration, request.node);
         // If a replacement is in progress on that node, just report its progress. The exception is that the new replica
@@ -203,7 +199,7 @@ impl Leader<'_> {
                 )));
             }
         };
-        if let Err(refusal) = self.check_replaceable(context, request.node)? {
+        if let Err(refusal) = self.check_replaceable(request.node)? {
             return Ok(Plan::Answer(Replacement::Refused(refusal)));
         }
         let Some(number) = number_after(configuration.greatest_number()) else {
@@ -245,15 +241,8 @@ impl Leader<'_> {
 
     /// Checks that the group can do without the voter on `node` until its replacement votes. The inner error is the
     /// reason why it cannot. The outer error tells the requester to retry, because the leader cannot decide yet.
-    fn check_replaceable<S: Environment>(
-        &self,
-        context: &ShardContext<S>,
-        node: NodeId,
-    ) -> Result<Result<(), ReplaceRefusal>, Refusal> {
+    fn check_replaceable(&self, node: NodeId) -> Result<Result<(), ReplaceRefusal>, Refusal> {
         let configuration = self.replica.configuration();
-        if context.versions.rules() < Rules::HEALING {
-            return Ok(Err(ReplaceRefusal::RulesNeeded(Rules::HEALING)));
-        }
         // A pending replacement on another node normally blocks this request. It does not if the replica on `node` is
         // silent while the other node's old voter still counts for a quorum.
         let can_wait = |learner: &Member| {

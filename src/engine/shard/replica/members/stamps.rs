@@ -13,9 +13,8 @@
 //! A group is *recovered* if it has itself had a forced recovery. Such a group also sends its *history*, the list of
 //! its forced recoveries. Its replicas accept messages only from replicas with the same history; see `forced_recovery`.
 //!
-//! Stamps require the cluster version `Rules::HEALING` (the code calls the cluster version the *rules*). A group that
-//! was created under older rules has the stamp 0. Unless it was recovered, such a group trusts a peer until the peer
-//! reports a mismatch.
+//! A group that the first releases created has the stamp 0. Unless it was recovered, such a group trusts a peer until
+//! the peer reports a mismatch.
 
 use crate::limits::STAMPS_PER_FRAME_MAX;
 use crate::shard::parts::{Environment, Notice, Outbox, PeerId};
@@ -23,7 +22,7 @@ use crate::shard::replica::{Group, Groups, ShardContext};
 use crate::shard::stored::identity::Identity;
 use crate::shard::stored::recovery::DamagedGroup;
 use margay_types::mutant::{self, Mutant};
-use margay_types::{GroupId, History, NodeId, Rules, Stamp};
+use margay_types::{GroupId, History, NodeId, Stamp};
 use margay_wire::peer::{
     Envelope, HistoryMessage, StampMessage, history, stamps, write_history, write_stamps,
 };
@@ -181,20 +180,15 @@ impl Group {
     }
 }
 
-/// Sends `peer` the stamps of the groups that this shard shares with it. Called when the peer connects, and by
-/// `send_all_stamps`.
+/// Sends `peer` the stamps of the groups that this shard shares with it. Called when the peer connects.
 pub(crate) fn send_stamps_to<S: Environment>(
     groups: &Groups,
     context: &mut ShardContext<S>,
     damaged: &[DamagedGroup],
     peer: PeerId,
 ) {
-    let are_stamps_supported = context.rules() >= Rules::HEALING;
     let shared = groups.iter().filter(|(id, group)| {
-        // A group with the stamp 0 is compared only if the rules support stamps. From then on, the peer may have a
-        // group with the same id and a real stamp.
-        let is_compared = *id != GroupId::SYSTEM
-            && (are_stamps_supported || group.stamps.stamp() != Stamp::new(0));
+        let is_compared = *id != GroupId::SYSTEM;
         // A recovered group is announced even to nodes without a member, because any node may still have a replica from
         // an earlier history.
         (is_compared && has_member_at(group, peer.node) || group.stamps.history != 0)
@@ -202,19 +196,6 @@ pub(crate) fn send_stamps_to<S: Environment>(
     });
     let shared: Vec<GroupId> = shared.map(|(id, _)| id).collect();
     send_stamps(groups, context, damaged, peer, &shared, false);
-}
-
-/// Sends the stamps to all connected peers, if the rules support stamps. Called when the rules have been raised.
-pub(crate) fn send_all_stamps<S: Environment>(
-    groups: &Groups,
-    context: &mut ShardContext<S>,
-    damaged: &[DamagedGroup],
-) {
-    if context.rules() >= Rules::HEALING {
-        for peer in context.peers.connected() {
-            send_stamps_to(groups, context, damaged, peer);
-        }
-    }
 }
 
 /// Called when the replicas in `ids` have been created or started. Sends their stamps to the nodes of their members,
@@ -258,7 +239,7 @@ pub(crate) fn ask_for_stamp<S: Environment>(
 }
 
 /// Sends `peer` the stamps of the groups `ids`, with the history for each recovered group. If `asks` is set, the peer
-/// is asked to respond with its own stamps. Sends nothing if the peer's binary is too old for stamps.
+/// is asked to respond with its own stamps.
 fn send_stamps<S: Environment>(
     groups: &Groups,
     context: &mut ShardContext<S>,
@@ -267,9 +248,6 @@ fn send_stamps<S: Environment>(
     ids: &[GroupId],
     asks: bool,
 ) {
-    if context.peers.newest_rules_of(peer.node) < Some(Rules::HEALING) {
-        return;
-    }
     let (mut stamps, mut frames) = (Vec::new(), Vec::new());
     for id in ids {
         match groups.get(id) {

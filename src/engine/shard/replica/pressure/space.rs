@@ -19,7 +19,7 @@ use crate::shard::stored::recovery::DamagedGroup;
 use crate::storage::record::{RecordKind, RecordView};
 use crate::storage::{Disk, Log, SpaceLevel};
 use margay_raft::{EntryKind, MemberProgress};
-use margay_types::{GroupId, NodeId, ReplicaNumber, Rules};
+use margay_types::{GroupId, NodeId, ReplicaNumber};
 use margay_wire::admin::HealthReason;
 use margay_wire::peer::room;
 
@@ -127,11 +127,9 @@ impl SpaceStatus {
     /// Sends a report of whether this shard accepts commands. The report goes to the peer `to`, or to all peers if `to`
     /// is `None`.
     pub(crate) fn send<S: Environment>(&self, context: &mut ShardContext<S>, to: Option<PeerId>) {
-        if context.versions.rules() > Rules::FIRST {
-            context
-                .peers
-                .send_space_report(to, self.takes_commands(), &mut context.outbox);
-        }
+        context
+            .peers
+            .send_space_report(to, self.takes_commands(), &mut context.outbox);
     }
 }
 

@@ -33,6 +33,7 @@ use crate::limits::FULL_RATIO;
 use crate::shard::parts::reason::reason;
 use crate::shard::parts::{Environment, Notice};
 use crate::shard::repair::Repairs;
+use crate::shard::replica::floor;
 use crate::shard::replica::journal::{self, FlushMode};
 use crate::shard::replica::members::sealing;
 use crate::shard::replica::pressure::headroom::Headroom;
@@ -121,6 +122,7 @@ impl<S: Environment> Shard<S> {
             sealing::notice(group)
                 .or_else(|| group.unloaded_notice(&self.context))
                 .or_else(|| group.restore_notice())
+                .or_else(|| floor::notice(group))
                 .or_else(|| group.machine.state.notice(id))
         });
         let now_ns = self.context.now_ns;

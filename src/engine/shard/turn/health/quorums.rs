@@ -9,7 +9,7 @@ use crate::limits::TICK_NS;
 use crate::shard::parts::{Environment, PeerId};
 use crate::shard::replica::{Groups, ShardContext};
 use margay_raft::Member;
-use margay_types::{NodeId, Rules, ShardId};
+use margay_types::{NodeId, ShardId};
 use margay_wire::admin::{JointVoters, QuorumsReport};
 use std::collections::BTreeMap;
 
@@ -56,9 +56,6 @@ impl LinkWatch {
     pub(super) fn refresh<S: Environment>(&mut self, context: &ShardContext<S>) {
         let tick = context.alarms.tick();
         let last_heard_tick = |peer: PeerId| match context.peers.link_heard_tick(peer) {
-            // Under `Rules::FIRST`, the cluster's oldest protocol version, links carry no heartbeats. Any open link
-            // then counts as heard.
-            Some(_) if context.rules() == Rules::FIRST => tick,
             Some(heard_tick) => heard_tick,
             None => self.heard_ticks.get(&peer).copied().unwrap_or(tick),
         };

@@ -13,7 +13,7 @@ use crate::shard::parts::meters::Counts;
 use crate::shard::replica::{Group, ShardContext};
 use crate::shard::turn::shard::Shard;
 use margay_machine::Gauges;
-use margay_types::{GroupId, NodeId, ReplicaNumber, Rules, ShardId};
+use margay_types::{GroupId, NodeId, ReplicaNumber, ShardId};
 use margay_wire::admin::backup_times::LastBackup;
 use margay_wire::admin::{BackgroundReport, Formation, GroupLoad, IoReport, NodeState, ShardLoad};
 use std::collections::{BTreeMap, BTreeSet};
@@ -285,12 +285,11 @@ impl<S: Environment> Shard<S> {
     }
 }
 
-/// Returns whether a node is connected, and was heard recently. Under `Rules::FIRST`, the cluster's oldest protocol
-/// version, connections carry no heartbeats, so being connected is enough.
+/// Returns whether a node is connected, and was heard recently.
 fn is_responsive<S: Environment>(context: &ShardContext<S>, node: NodeId) -> bool {
     let election = u64::from(context.timing.options().election_ticks_max.number());
-    context.peers.node_heard_tick(node).is_some_and(|tick| {
-        context.versions.rules() == Rules::FIRST
-            || context.alarms.tick() <= tick + PEER_SILENT_TICKS.max(election)
-    })
+    context
+        .peers
+        .node_heard_tick(node)
+        .is_some_and(|tick| context.alarms.tick() <= tick + PEER_SILENT_TICKS.max(election))
 }

@@ -79,9 +79,7 @@ impl<S: Environment> Shard<S> {
             Payload::ReplicasHeld { revision, count } => {
                 self.leaving.on_replica_count(from, revision, count)
             }
-            Payload::Versions(new) => {
-                versions::adopt(groups, context, &self.space, self.repairs.damaged(), new)
-            }
+            Payload::Versions(new) => versions::adopt(groups, context, new),
             Payload::Policies(policies) => context.policies = policies,
             Payload::LargestStates(largest) => context.memory.on_largest_states(from, largest),
             Payload::DiskRollback => context.rollback.on_rollback_reported_by_sibling(),

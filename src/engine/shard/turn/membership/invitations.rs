@@ -22,7 +22,7 @@ use crate::shard::replica::members::stamps::ask_for_stamp;
 use crate::shard::stored::NewReplica;
 use crate::shard::turn::shard::Shard;
 use margay_types::mutant::{self, Mutant};
-use margay_types::{GroupId, History, Index, ReplicaNumber, Rules, Stamp};
+use margay_types::{GroupId, Index, ReplicaNumber, Stamp};
 use margay_wire::admin::Standing;
 use margay_wire::peer::{StepMessage, invitation};
 
@@ -38,25 +38,15 @@ impl<S: Environment> Shard<S> {
         if !is_expected_peer || (self.context.is_leaving() && group != GroupId::SYSTEM) {
             return;
         }
-        // The data directory's format must support the cluster protocol version (`Rules`) that the new replica needs.
-        // That is `HEALING`, or `MEMBERS` after a forced recovery that the group's history records, or the version in
-        // the group's description if that is higher. Request that format, and drop the invitation until it is in place.
-        // Do not use the active version, because a node that has just joined may not know it yet.
-        let rules = match History::number_of(invitation.recovery_number) {
-            0 => Rules::HEALING,
-            _ => Rules::MEMBERS,
-        };
+        // The data directory's format must support the version in the group's description. Request that format, and
+        // drop the invitation until it is in place. A node that has just joined may not know the active version yet.
         let new_replica = NewReplica::of_invitation(&invitation, self.context.facts.incarnation);
-        let initial_rules = new_replica.as_ref().map(|it| it.description.rules());
-        if !self
-            .context
-            .format
-            .request(rules.max(initial_rules.unwrap_or(rules)))
-        {
+        let rules = new_replica.as_ref().map(|it| it.description.rules());
+        if rules.is_some_and(|it| !self.context.format.request(it)) {
             return;
         }
         let new_replica = new_replica.filter(|new_replica| self.admit_invited(peer, new_replica));
-        if new_replica.is_some() && !self.has_slot_for(group) && self.rules() >= Rules::MEMBERS {
+        if new_replica.is_some() && !self.has_slot_for(group) {
             self.context
                 .steps
                 .queue_message(None, StepMessage::NoSlot(group));
@@ -188,7 +178,7 @@ impl<S: Environment> Shard<S> {
         if is_here || pending.has(id) || pending.is_interrupted(id) {
             return;
         }
-        if self.context.format.request(Rules::MEMBERS) && self.make_space_for(&new_replica) {
+        if self.make_space_for(&new_replica) {
             match self.tombstones.log_replica(&mut self.context, &new_replica) {
                 Ok(sequence) => self.membership.pending.on_invited(sequence, new_replica),
                 Err(error) => self.context.fail(error.into()),

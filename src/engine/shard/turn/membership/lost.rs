@@ -9,10 +9,9 @@ use crate::shard::control::SystemGroup;
 use crate::shard::parts::Environment;
 use crate::shard::parts::reason::reason;
 use crate::shard::turn::membership::Membership;
-use margay_types::{GroupId, Index, NodeId, ReplicaNumber, Rules, ShardId};
+use margay_types::{GroupId, Index, NodeId, ReplicaNumber, ShardId};
 use margay_wire::admin::HealthReason;
 use margay_wire::admin::placement::{GroupsOn, PlacementsRead};
-use margay_wire::admin::system::{Creation, Creations};
 use margay_wire::refusal::Refusal;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -87,17 +86,14 @@ fn has_later_voter<S: Environment>(
     voters.any(|(number, node)| node == system.context.node && number > greatest)
 }
 
-/// Returns the groups that have a replica on `node`, each with the index of the entry that created it. If the cluster's
-/// protocol version is below `Rules::MEMBERS`, replicas cannot move, so the initial members of each group are used.
+/// Returns the groups that have a replica on `node`, each with the index of the entry that created it.
+/// Fails while group 0 is below the floor, where it does not know that.
 fn groups_on<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     node: NodeId,
 ) -> Result<Vec<(GroupId, Index)>, Refusal> {
-    if system.context.rules() >= Rules::MEMBERS {
-        return system.ask(&GroupsOn(node));
+    if system.replica().is_some_and(|it| it.is_below_floor()) {
+        return Err(crate::shard::control::NOT_READY);
     }
-    let list = system.ask(&Creations { above: Index::ZERO })?;
-    let is_on_node = |creation: &Creation| creation.members.iter().any(|it| it.node == node);
-    let on_node = list.creations.into_iter().filter(is_on_node);
-    Ok(on_node.map(|it| (it.group, it.created)).collect())
+    system.ask(&GroupsOn(node))
 }

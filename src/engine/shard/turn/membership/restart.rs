@@ -103,7 +103,7 @@ impl<S: Environment> Shard<S> {
         if let Some(preferred) = group.preferred_leader(&self.context) {
             group.replica.set_preferred_leader(preferred);
         }
-        group.enable_log_checks(&mut self.context);
+        group.step(&mut self.context, margay_raft::Replica::enable_lineages);
         group.set_alarm(&mut self.context);
         if group.replica.commit_index() > group.machine.host.applied_index() {
             group.mark_ready(&mut self.context);

@@ -33,7 +33,7 @@ use crate::shard::turn::shard::Shard;
 use crate::storage::{Sequence, StorageError, record};
 use margay_raft::{Replica, Standing};
 use margay_types::mutant::{self, Mutant};
-use margay_types::{GroupId, History, ReplicaNumber, Rules, Term};
+use margay_types::{GroupId, History, ReplicaNumber, Term};
 use margay_wire::admin::Standing as GroupStanding;
 use margay_wire::peer::{Proof, RemovalMessage, removal_message};
 use margay_wire::refusal::Refusal;
@@ -137,7 +137,7 @@ impl Tombstones {
             true => REMOVAL_QUERY_INTERVAL_TICKS,
             false => HOUSEKEEPING_TICKS,
         };
-        if !tick.is_multiple_of(interval_ticks) || context.rules() < Rules::MEMBERS {
+        if !tick.is_multiple_of(interval_ticks) {
             return;
         }
         self.report_removed(context);
@@ -287,7 +287,7 @@ impl<S: Environment> Shard<S> {
         )
         .is_some_and(|it| it <= proof.greatest);
         let may_delete = id != GroupId::SYSTEM && !self.membership.pending.has(id);
-        if !is_proven || !may_delete || !self.context.format.request(Rules::MEMBERS) {
+        if !is_proven || !may_delete {
             return;
         }
         let is_covered = self

@@ -30,7 +30,7 @@ use crate::shard::replica::{Group, Groups, ShardContext};
 use crate::storage::Disk;
 use attempt::{RepackAction, RepackAttempt};
 use consent::Consent;
-use margay_types::{GroupId, Index, Rules};
+use margay_types::{GroupId, Index};
 use margay_wire::peer::{Envelope, KeptBody, Repack};
 use std::collections::BTreeMap;
 
@@ -94,8 +94,7 @@ impl Repacker {
             // Loading a state takes some extra memory. If memory is tight, repack only if this is the shard's only
             // eligible state. Otherwise other states may share its pages, and dropping it may free too little.
             let has_memory = !context.memory.is_tight() || pass.state_count == 1;
-            let may_repack = may_repack && has_memory && context.versions.rules() >= Rules::KEEPING;
-            pass.advance(groups, context, builds, may_repack);
+            pass.advance(groups, context, builds, may_repack && has_memory);
         } else {
             self.fragmentation
                 .on_pass_ended(usage, pass.skipped.is_empty(), context.now_ns);

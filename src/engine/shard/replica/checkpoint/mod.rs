@@ -57,6 +57,7 @@ use crate::limits::{
 use crate::shard::parts::Environment;
 use crate::shard::replica::{Group, Leader, ShardContext, Task};
 use crate::storage::Sequence;
+use crate::storage::SpaceLevel;
 use incoming_stream::IncomingStream;
 use margay_machine::LiveSet;
 use margay_raft::Round;
@@ -219,6 +220,12 @@ impl Task for Checkpoints {
         if is_checkpoint_requested {
             group.checkpoint_locally_if_stuck(context);
         }
+        // A checkpoint that only records versions frees nothing. On a full disk, it would take the space that is needed
+        // to delete something.
+        let records_versions = group.needs_versioned_checkpoint()
+            && context.log.space_level() == SpaceLevel::Free
+            && !context.peers.is_any_full();
+        let is_checkpoint_requested = is_checkpoint_requested || records_versions;
         if !group.postpones_checkpoints_for_backup(context) {
             let take_request =
                 |leader: Leader<'_>| std::mem::take(&mut leader.state.streams.is_checkpoint_wanted);
@@ -229,9 +236,7 @@ impl Task for Checkpoints {
                 leader.propose_checkpoint(context);
             }
         }
-        group.update_checkpoint_request(
-            is_checkpoint_requested || group.needs_versioned_checkpoint(),
-        );
+        group.update_checkpoint_request(is_checkpoint_requested);
     }
 }
 

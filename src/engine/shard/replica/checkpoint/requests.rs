@@ -26,7 +26,6 @@ impl Group {
     ///
     /// * The log has grown enough, or the state has shrunk.
     /// * An operator has made the machine skip a failing callback, or lost log entries.
-    /// * `needs_versioned_checkpoint` is true.
     /// * `is_requested` is set, typically because this group prevents a log from freeing space. A checkpoint then helps
     ///   even without new entries, because the old checkpoint itself may occupy the space.
     pub(crate) fn wants_checkpoint(&self, is_requested: bool) -> bool {
@@ -35,8 +34,7 @@ impl Group {
             .trigger_bytes(self.machine.host.session_count());
         let is_due = self.machine.triggers.appended_bytes >= trigger_bytes
             || self.machine.triggers.has_applied_skip
-            || self.machine.triggers.has_shrunk
-            || self.needs_versioned_checkpoint();
+            || self.machine.triggers.has_shrunk;
         self.checkpoints.writing.is_none() && (is_requested || is_due)
     }
 

@@ -121,7 +121,7 @@ pub fn keyspace_list(
 ///
 /// Returns the lowest version, 1, in these cases:
 ///
-/// * The cluster has already set a version for the machine's groups.
+/// * The cluster has already set a version for the machine's groups, or a keyspace uses the machine.
 /// * A node does not report its versions of the machine.
 ///
 /// Requesting version 1 leaves the choice to the cluster.
@@ -135,6 +135,9 @@ pub fn try_version_of_all(
 ) -> Result<u32, OperatorError> {
     let mut versions = Vec::new();
     let map = ask_cluster(endpoints, &MapRequest, deadline)?;
+    if map.keyspaces.iter().any(|it| it.machine == machine) {
+        return Ok(1);
+    }
     for address in locate(endpoints, &map.nodes, deadline).values() {
         let response = ask(address, &UpgradeRequest::default(), deadline)?;
         let offer = response.machines.iter().find(|it| it.name == machine);

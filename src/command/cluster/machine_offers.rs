@@ -48,7 +48,7 @@ impl<'a> MachineOffers<'a> {
     /// Returns the version to request for a new keyspace if the operator names none. Normally this is the newest
     /// version that all answering nodes support. In these cases it is `CHOSEN_BY_CLUSTER` instead:
     ///
-    /// * The machine already has a version in force.
+    /// * The machine already has a version in force, or a keyspace uses it.
     /// * An answering node lacks the machine.
     /// * No majority of the nodes answers.
     /// * A node does not answer while an upgrade is in progress. That node may still run the old binary.
@@ -59,7 +59,8 @@ impl<'a> MachineOffers<'a> {
         let is_majority = self.reports.len() > self.map.nodes.len() / 2;
         let are_offers_known =
             self.silent_nodes().is_empty() || is_majority && self.reports.iter().all(is_upgraded);
-        let newest = self.newest(machine);
+        let is_used = self.map.keyspaces.iter().any(|it| it.machine == machine);
+        let newest = self.newest(machine).filter(|_| !is_used);
         let newest = newest.filter(|_| are_offers_known && self.reports.iter().all(allows_choice));
         newest.unwrap_or(CHOSEN_BY_CLUSTER)
     }

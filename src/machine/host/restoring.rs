@@ -88,7 +88,7 @@ impl Host {
     #[must_use]
     pub fn opening_settings(&self) -> Option<Vec<u8>> {
         let wanted = WantedSettings {
-            rules: self.rules.max(Rules::RESTORING),
+            rules: self.rules.max(Rules::FLOOR),
             limits: self.limits,
             machine_version: self.version,
         };

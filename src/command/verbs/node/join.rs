@@ -22,6 +22,7 @@ use margay_client::input::Endpoint;
 use margay_client::operator::{Question, ask_cluster};
 use margay_engine::codes::{Code, Exit, Failure};
 use margay_types::Index;
+use margay_types::Rules;
 use margay_wire::admin::{
     Cause, Formation, MachineOffer, Map, NodeChange, NodeInfo, NodeReplace, NodeReplaced,
     NodeState, NodeTable, Upgrade, UpgradeRequest,
@@ -155,6 +156,17 @@ pub(super) fn require_compatible_binary(
     let cluster =
         ask_cluster(&globals.addresses(), &request, deadline).map_err(endpoint_failure)?;
     let new = fetch_table(address, deadline)?;
+    // The new node would raise the groups that it leads to the floor, without `finalize`.
+    if cluster.rules_in_force < Rules::FLOOR && new.rules_newest > Rules::FLOOR {
+        return Err(refused::node(address)
+            .because(format!(
+                "its binary needs rules {}, but older ones are in force",
+                Rules::FLOOR
+            ))
+            .remedy(
+                "finalize the cluster's upgrade to 0.1.3 first, or start the node with 0.1.3",
+            ));
+    }
     let missing = match new.rules_newest >= cluster.rules_in_force {
         true => missing_machine(map, &cluster, &new.machines),
         false => Some(format!("the rules of version {}", cluster.rules_in_force)),
@@ -172,12 +184,10 @@ pub(super) fn require_compatible_binary(
 fn missing_machine(map: &Map, cluster: &Upgrade, offers: &[MachineOffer]) -> Option<String> {
     map.keyspaces.iter().find_map(|keyspace| {
         let is_same_machine = |offer: &&MachineOffer| offer.name == keyspace.machine;
-        let in_force = cluster
-            .machines
-            .iter()
-            .find(is_same_machine)
-            .and_then(|it| it.in_force);
-        let version = keyspace.machine_version.max(in_force.unwrap_or_default());
+        // The first release recorded neither the keyspace's version nor one in force.
+        let known = cluster.machines.iter().find(is_same_machine);
+        let in_force = known.map_or_default(|it| it.in_force.unwrap_or(it.oldest));
+        let version = keyspace.machine_version.max(in_force);
         let offer = offers.iter().find(is_same_machine);
         let lacks = offer.is_none_or(|offer| !(offer.oldest..=offer.newest).contains(&version));
         let (machine, name) = (&keyspace.machine, &keyspace.name);
@@ -189,7 +199,6 @@ fn missing_machine(map: &Map, cluster: &Upgrade, offers: &[MachineOffer]) -> Opt
 mod tests {
     use super::*;
     use crate::cluster::samples::{ONE, keyspace, map};
-    use margay_types::Rules;
 
     #[test]
     fn a_binary_needs_the_version_in_force_of_each_machine_in_use() {

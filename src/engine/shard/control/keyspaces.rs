@@ -72,9 +72,10 @@ pub(crate) fn restore<S: Environment>(
         return Err(Refusal::BadRequest);
     }
     let refused = |refusal| KeyspaceRestored::Answered(KeyspaceCreated::Refused(refusal));
+    let in_force = version_in_force(system, &restore.request.machine)?;
     let answer = match (
         system.ask(&restore)?,
-        restored_settings(system.context, &restore.request),
+        restored_settings(system.context, &restore.request, in_force),
     ) {
         (Some(answer), _) => answer,
         (None, Err(refusal)) => refused(refusal),
@@ -92,18 +93,36 @@ pub(crate) fn restore<S: Environment>(
     system.context.send_answer::<KeyspaceRestore>(to, &answer)
 }
 
+/// Returns the version of `machine` that a new keyspace must not exceed, or `None` if the machine is not in use.
+///
+/// The first release recorded no versions, so its keyspaces count as having the oldest. A new keyspace would otherwise
+/// put its own version in force, and so raise them without `finalize`.
+fn version_in_force<S: Environment>(
+    system: &mut SystemGroup<'_, S>,
+    machine: &str,
+) -> Result<Option<u32>, Refusal> {
+    if let Some(version) = system.context.versions.version_of(machine) {
+        return Ok(Some(version));
+    }
+    let is_used = system
+        .ask(&Directory)?
+        .keyspaces
+        .iter()
+        .any(|it| it.machine == machine);
+    let versions = system.context.registry.versions(machine).ok();
+    Ok(versions.filter(|_| is_used).map(|(oldest, _)| oldest))
+}
+
 /// Returns the encoded settings for a restored keyspace. The keyspace gets the machine version of its backup, which
 /// must not be newer than the version in force in the cluster.
 fn restored_settings<S: Environment>(
     context: &ShardContext<S>,
     request: &KeyspaceCreate,
+    in_force: Option<u32>,
 ) -> Result<Vec<u8>, KeyspaceRefusal> {
     let (registry, unknown) = (&context.registry, |_| KeyspaceRefusal::UnknownMachine);
     let (oldest, newest) = registry.versions(&request.machine).map_err(unknown)?;
-    let newest = context
-        .versions
-        .version_of(&request.machine)
-        .unwrap_or(newest);
+    let newest = in_force.unwrap_or(newest);
     if !(oldest..=newest).contains(&request.machine_version) {
         return Err(KeyspaceRefusal::UnknownMachine);
     }
@@ -132,11 +151,12 @@ fn plan_creation<S: Environment>(
     changes: &mut Changes,
     request: KeyspaceCreate,
 ) -> Result<Result<KeyspacePlace, KeyspaceRefusal>, Refusal> {
-    let settings = match new_settings(system.context, &request) {
+    system.require_leader()?;
+    let in_force = version_in_force(system, &request.machine)?;
+    let settings = match new_settings(system.context, &request, in_force) {
         Ok(settings) => settings,
         Err(refusal) => return Ok(Err(refusal)),
     };
-    system.require_leader()?;
     if exists_with_other_replica_count(system, changes, &request)? {
         return Ok(Err(KeyspaceRefusal::Exists));
     }
@@ -167,13 +187,13 @@ fn plan_creation<S: Environment>(
 fn new_settings<S: Environment>(
     context: &ShardContext<S>,
     request: &KeyspaceCreate,
+    in_force: Option<u32>,
 ) -> Result<Vec<u8>, KeyspaceRefusal> {
     let unknown = |_| KeyspaceRefusal::UnknownMachine;
     let (oldest, newest) = context
         .registry
         .versions(&request.machine)
         .map_err(unknown)?;
-    let in_force = context.versions.version_of(&request.machine);
     // Choose the fallback for when no version is named or in force. Prefer the oldest version, because other nodes may
     // have an older binary. A client that knows the versions of all nodes can name a newer one.
     let can_use_oldest = context.registry.can_begin_with(&request.machine, oldest);

@@ -8,8 +8,8 @@
 //! The rest of the shard can therefore assume the floor for whatever it proposes. Replication, checkpoints, repair and
 //! forced recovery do not wait, so they also work for a group that has no quorum, or whose machine has stopped.
 //!
-//! Such groups keep appearing, for example when an old backup is restored. The version of a user's machine is never
-//! raised here, because the nodes may run different binaries.
+//! Such groups keep appearing, for example when a node of the last release restores an old backup. The version of a
+//! user's machine is never raised here, because the nodes may run different binaries.
 
 use crate::codes::Code;
 use crate::shard::parts::{Environment, Notice};
@@ -35,7 +35,7 @@ impl Task for Floor {
             GroupId::SYSTEM => u32::from(Rules::FLOOR.number()),
             _ => host.machine().1,
         };
-        // The entry may use the log's reserve, because nothing can be deleted from a full log before it.
+        // The entry may use the reserve of the leader's log, because nothing can be deleted before it.
         if let Some(settings) = host.raised_settings(Rules::FLOOR, version)
             && let Some(mut leader) = group.as_leader()
             && leader.admit_with_reserve(context, settings.len()).is_ok()

@@ -250,7 +250,7 @@ pub const SEGMENTS_BEFORE_CHECKPOINT: usize = 3;
 /// The limit that replaces `SEGMENTS_BEFORE_CHECKPOINT` when the log is short of space. With a limit of 1, any segment
 /// but the current one can trigger checkpoints, so even a very small disk can free space.
 /// Tests: `a_follower_on_a_full_disk_makes_room_once_nobody_needs_what_it_holds`,
-/// `a_follower_that_starts_on_a_full_disk_makes_room_once_nobody_needs_what_it_holds`.
+/// `a_follower_that_starts_alone_on_a_full_disk_makes_room`.
 pub const SEGMENTS_BEFORE_CHECKPOINT_WHEN_SHORT: usize = 1;
 
 /// Interval at which a shard checks whether its next checkpoints fit into the free disk space. The shard checks sooner

@@ -396,7 +396,7 @@ fn an_old_directory_is_refused_unchanged_until_it_is_upgraded() {
 /// The groups elect leaders and raise themselves within the first second or two.
 #[test]
 fn old_clusters_open_whole_if_nodes_are_killed_while_they_upgrade() {
-    let seed = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs();
+    let seed = u64::from(std::process::id());
     println!("seed {seed}");
     let mut random = margay_types::Random::new(seed);
     for format in &formats()[..4] {

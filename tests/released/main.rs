@@ -1,7 +1,7 @@
 //! What was written with a release, and stored by it, stays usable.
 //!
 //! * `program`, `0c491be`, `3f5461bd`, `12bf19bc`, `83177fde` — a program for each release, which is edited only for an
-//! allowed break.
+//!   allowed break.
 //! * `harness` — nodes and programs of both versions.
 //! * `programs` — their clients, built today.
 //! * `directories` — files that older versions wrote, and what they had answered.

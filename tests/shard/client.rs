@@ -30,6 +30,8 @@ pub(crate) enum Told {
 
 /// One connection to one node, of a client or an operator.
 pub(crate) struct Client {
+    /// Whether its large commands are admitted until a log is completely full.
+    pub(crate) ignores_soft_mark: bool,
     pub(crate) place: usize,
     pub(crate) connection: ConnectionId,
     pub(crate) group: GroupId,
@@ -71,6 +73,7 @@ impl Client {
                 number,
             },
             group: GROUP,
+            ignores_soft_mark: false,
             last_request: 0,
         }
     }
@@ -281,7 +284,8 @@ impl Client {
             filler,
         };
         let payload = postcard::to_allocvec(&count).unwrap();
-        self.command(world, session, (sequence, sequence), (1, &payload))
+        let operation = if self.ignores_soft_mark { 5 } else { 1 };
+        self.command(world, session, (sequence, sequence), (operation, &payload))
     }
 
     pub(crate) fn panic(&mut self, world: &mut World, session: Session, sequence: u64) -> u64 {

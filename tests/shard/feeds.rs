@@ -1,7 +1,7 @@
 //! A follower that was away receives entries that the leader has only on its disk.
 
 use crate::client::{Client, GROUP, Told, formed, group, leader_of};
-use crate::world::{World, log_options};
+use crate::world::{SEGMENT_BYTES, World, log_options};
 use core::assert_matches;
 use margay_engine::codes::Code;
 use margay_engine::limits::{BACKGROUND_BYTES_PER_SECOND_MIN, LOADS_FOR_FOLLOWERS_MAX};
@@ -20,7 +20,9 @@ fn write(world: &mut World, client: &mut Client, count: u64, bytes: usize) {
 
 /// Three nodes, and a client at the leader. One follower was away while `count` commands of 20 KiB were written.
 fn one_away(count: u64) -> (World, Client, usize) {
-    let mut world = crate::client::formed(3, 1);
+    // The log waits for a follower that is two segments behind, so it is not sent the state instead.
+    SEGMENT_BYTES.set(32 << 20);
+    let mut world = formed(3, 1);
     let leader = leader_of(&mut world, GROUP).unwrap();
     let away = (leader + 1) % 3;
     let mut client = Client::connect(&mut world, leader, 1);

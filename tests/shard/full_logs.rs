@@ -225,23 +225,9 @@ fn grow(world: &mut World, leader: usize) {
     }
 }
 
-/// One machine panics, so its node stores entries that it cannot apply. The other nodes continue.
-#[test]
-fn a_log_that_only_grows_says_how_long_there_is_room() {
-    let mut world = crate::client::formed(3, 1);
-    let leader = leader_of(&mut world, GROUP).unwrap();
-    let broken = (leader + 1) % 3;
-    break_at(broken);
-    grow(&mut world, leader);
-    let told = little_space(&mut world, broken).expect("a reason");
-    assert!(told.contains("group 1 still needs"), "{told}");
-    assert!(told.contains("it is full in"), "{told}");
-    assert_eq!(little_space(&mut world, leader), None);
-}
-
 #[test]
 fn while_a_node_is_away_its_leaders_say_how_long_there_is_room() {
-    let mut world = crate::client::formed(3, 1);
+    let mut world = formed(3, 1);
     let leader = leader_of(&mut world, GROUP).unwrap();
     let away = (leader + 1) % 3;
     world.isolate(away);

@@ -86,6 +86,20 @@ pub(crate) struct Count {
     pub(crate) filler: String,
 }
 
+/// Like `Count`, but it is admitted while a disk is nearly full.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct CountWhenFull(Count);
+
+impl Apply<CountWhenFull> for Counter {
+    type Output = u64;
+    const GROWS_STATE: bool = false;
+
+    fn apply(&mut self, _: Commit<CountWhenFull>, _: &mut Context<Self>) -> u64 {
+        self.counted += 1;
+        self.counted
+    }
+}
+
 /// Publishes this many events to all sessions: at once, or after so many milliseconds.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Tell(pub(crate) u64, pub(crate) Option<u64>);
@@ -188,6 +202,7 @@ operations! { Counter {
     command 2 Panic;
     command 3 Tell;
     command 4 Swarm;
+    command 5 CountWhenFull;
     command 9 Serial;
     command 10 Toil;
     query 1 Counted;

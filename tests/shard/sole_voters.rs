@@ -154,6 +154,8 @@ fn a_copy_that_has_led_leaves_a_group_of_two_voters_without_a_leader() {
     let (mut world, copy) = grown(1);
     order(&mut world, alter(2, 0)).unwrap();
     changes::finish(&mut world);
+    // The group must reach the term that the copy will lead, or the copy does not abstain.
+    restart_and_lead(&mut world);
     write_at_leader(&mut world, 3);
     put_back(&mut world, &copy);
     world.crash(1);

@@ -123,7 +123,7 @@ struct Grant {
     reason: &'static str,
 }
 
-const GRANTS: [Grant; 5] = [
+const GRANTS: [Grant; 6] = [
     Grant {
         file: "src/command/verbs/backup/",
         import: "storage",
@@ -133,6 +133,11 @@ const GRANTS: [Grant; 5] = [
         file: "src/command/verbs/backup/stopped.rs",
         import: "shard",
         reason: "applies the log of a stopped node as its shard would",
+    },
+    Grant {
+        file: "src/command/local/old_format.rs",
+        import: "storage",
+        reason: "the format of a manifest is raised where no server runs",
     },
     Grant {
         file: "src/command/local/identity.rs",

@@ -45,7 +45,7 @@ pub fn count_stale_replicas_after_upgrade(seed: u64) -> Result<Option<usize>, St
     let polling = async {
         while terminal.now_ns() < DEADLINE_NS {
             let answer = terminal.ask(&[0], &UpgradeRequest::default()).await?;
-            let is_raised = answer.machines.iter().any(|it| it.in_force.is_some());
+            let is_raised = answer.rules_in_force == Rules::NEWEST;
             if is_raised && answer.groups_behind == 0 {
                 let world = world.borrow();
                 // A machine that has stopped applies nothing, so the node does not wait for it to be raised.

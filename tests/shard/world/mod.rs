@@ -14,7 +14,7 @@ use margay_wire::genesis::{Genesis, GenesisNode};
 use node::peer;
 use std::collections::{BTreeMap, BTreeSet};
 
-pub(crate) use node::{Node, Turn, log_options};
+pub(crate) use node::{Node, SEGMENT_BYTES, Turn, log_options};
 
 const TICK_NS: u64 = 10_000_000;
 

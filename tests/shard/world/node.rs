@@ -17,10 +17,15 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
+thread_local! {
+    /// The size of the segments of the nodes that this test starts.
+    pub(crate) static SEGMENT_BYTES: std::cell::Cell<u64> = const { std::cell::Cell::new(1 << 20) };
+}
+
 /// Small sizes, so that a test fills segments and pools quickly.
 pub(crate) fn log_options() -> LogOptions {
     LogOptions {
-        segment_bytes: 1 << 20,
+        segment_bytes: SEGMENT_BYTES.get(),
         batch_bytes_max: 640 << 10,
         record_bytes_max: 288 << 10,
         pool_bytes: 4 << 20,

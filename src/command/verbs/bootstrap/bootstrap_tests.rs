@@ -1,4 +1,4 @@
-//! Tests two bootstraps at the same time, among nodes with and without claims.
+//! Tests two bootstraps at the same time.
 //!
 //! The nodes are sockets that answer as real nodes do while a cluster is formed. With real nodes, the critical few
 //! milliseconds would be hit only sometimes. Here, a rival comes at exactly the worst moment.
@@ -23,38 +23,32 @@ use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Whether a node supports claims.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Version {
-    WithoutClaims,
-    WithClaims,
-}
-
 /// The part of a node that matters for forming a cluster.
 struct Node {
-    version: Version,
     incarnation: Incarnation,
     address: String,
     genesis: Option<Genesis>,
     claim: Option<Genesis>,
     /// This rival takes the node right after it has next answered a request for its identity.
     foreign: Option<Genesis>,
+    /// Another attempt that takes the node once our claim has run out.
+    late_foreign: Option<Genesis>,
 }
 
 #[derive(Clone)]
 struct Handle(Arc<Mutex<Node>>);
 
 impl Handle {
-    fn start(number: u8, version: Version) -> Self {
+    fn start(number: u8) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         let address = listener.local_addr().expect("an address").to_string();
         let node = Self(Arc::new(Mutex::new(Node {
-            version,
             incarnation: Incarnation::new([number; 16]),
             address,
             genesis: None,
             claim: None,
             foreign: None,
+            late_foreign: None,
         })));
         let served = node.clone();
         thread::spawn(move || {
@@ -114,9 +108,12 @@ impl Node {
                     self.genesis = Some(foreign);
                 }
             }
-            FrameKind::Bootstrap if claim.is_some() && self.version == Version::WithClaims => {
+            FrameKind::Bootstrap if claim.is_some() => {
                 let answer = self.claim(&claim.expect("it was looked at"));
                 say::<Claim>(out, frame, &answer);
+                if let Some(foreign) = self.late_foreign.take() {
+                    (self.genesis, self.claim) = (Some(foreign), None);
+                }
             }
             FrameKind::Bootstrap => match read_request::<Form>(frame.body) {
                 Ok(asked) => {
@@ -234,7 +231,7 @@ fn genesis(name: &str, nodes: &[&Handle]) -> Genesis {
 /// The rival keeps its node, and the other nodes are unchanged.
 #[test]
 fn an_attempt_that_loses_a_node_in_the_middle_changes_nothing() {
-    let [one, two, three] = [1, 2, 3].map(|number| Handle::start(number, Version::WithClaims));
+    let [one, two, three] = [1, 2, 3].map(Handle::start);
     let theirs = genesis("theirs", &[&two, &three]);
     two.with(|node| node.foreign = Some(theirs));
     let failure = bootstrap("ours", &[&one, &two]).err().expect("it is taken");
@@ -250,7 +247,7 @@ fn an_attempt_that_loses_a_node_in_the_middle_changes_nothing() {
 #[test]
 fn of_two_bootstraps_at_once_one_forms_its_cluster_and_the_other_changes_nothing() {
     for round in 0..20 {
-        let nodes = [1, 2, 3].map(|number| Handle::start(number, Version::WithClaims));
+        let nodes = [1, 2, 3].map(Handle::start);
         let [one, two, three] = &nodes;
         let lists = [("left", [one, two]), ("right", [three, two])];
         let formed = thread::scope(|scope| {
@@ -270,10 +267,10 @@ fn of_two_bootstraps_at_once_one_forms_its_cluster_and_the_other_changes_nothing
 
 /// The contested node must not be the one to format, because it belongs to a cluster that may be in use.
 #[test]
-fn among_nodes_without_claims_the_one_of_the_attempt_that_lost_is_named() {
-    let [one, two, three] = [1, 2, 3].map(|number| Handle::start(number, Version::WithoutClaims));
+fn the_node_of_the_attempt_that_lost_is_named() {
+    let [one, two, three] = [1, 2, 3].map(Handle::start);
     let theirs = genesis("theirs", &[&two, &three]);
-    two.with(|node| node.foreign = Some(theirs));
+    two.with(|node| node.late_foreign = Some(theirs));
     for _ in 0..2 {
         let failure = bootstrap("ours", &[&one, &two]).err().expect("it is taken");
         let text = failure.to_string();
@@ -281,12 +278,4 @@ fn among_nodes_without_claims_the_one_of_the_attempt_that_lost_is_named() {
         let wanted = format!("leave {two} as it is, and start {one} with a newly formatted");
         assert!(text.contains(&wanted), "{text}");
     }
-}
-
-#[test]
-fn nodes_without_claims_are_formed_all_the_same() {
-    let nodes = [1, 2, 3].map(|number| Handle::start(number, Version::WithoutClaims));
-    let [one, two, three] = &nodes;
-    assert!(bootstrap("ours", &[three, one, two]).is_ok());
-    assert!(nodes.iter().all(|node| node.cluster().is_some()));
 }

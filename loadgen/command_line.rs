@@ -8,7 +8,7 @@
 use crate::failure::{Exit, Failure};
 use crate::options::{Arguments, LoadgenCommand, Scale, Sweep, Tune};
 use clap::parser::ValueSource;
-use clap::{Arg, CommandFactory, Parser};
+use clap::{CommandFactory, Parser};
 use margay_client::input::{TEXT_BYTES_MAX, read_file};
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -53,13 +53,13 @@ const BUILT_IN: [(&str, &str); 7] = [
     ("failover", include_str!("workloads/failover.toml")),
 ];
 
-/// The width at which the help of an option is wrapped. `--help` indents it by 10 more columns.
-const HELP_COLUMNS: usize = 90;
+/// The greatest width of the help.
+const HELP_COLUMNS: usize = 100;
 
 /// Returns the subcommand with its validated options. Exits the process if the user asks for help, or if clap cannot
 /// parse the arguments.
 pub(crate) fn parse(mut arguments: Vec<OsString>) -> Result<LoadgenCommand, Failure> {
-    let command = Arguments::command().mut_subcommands(|subcommand| subcommand.mut_args(wrap_help));
+    let command = Arguments::command().max_term_width(HELP_COLUMNS);
     let matches = command.get_matches_from(&arguments);
     let mut workload = None;
     // `typed` holds the options of the subcommand as the user typed them, without those of the workload.
@@ -117,22 +117,6 @@ pub(crate) fn parse(mut arguments: Vec<OsString>) -> Result<LoadgenCommand, Fail
         (Err(failure), Some(path)) => Err(failure.with("with options from", path.display())),
         (Err(failure), None) => Err(failure),
     }
-}
-
-/// Wraps the help text of an option at `HELP_COLUMNS`, because clap is built without its own line wrapping.
-fn wrap_help(option: Arg) -> Arg {
-    let help = option
-        .get_help()
-        .map(ToString::to_string)
-        .unwrap_or_default();
-    let mut lines: Vec<String> = Vec::new();
-    for word in help.split(' ') {
-        match lines.last_mut() {
-            Some(line) if line.len() + word.len() < HELP_COLUMNS => *line += &format!(" {word}"),
-            Some(_) | None => lines.push(word.to_owned()),
-        }
-    }
-    option.long_help(lines.join("\n"))
 }
 
 /// Returns the text of the built-in workload named `path`, or else the text of the file at `path`.

@@ -45,6 +45,7 @@ mod plan;
 mod reports;
 mod servers;
 mod stop;
+mod table;
 mod tls;
 
 use failure::Failure;

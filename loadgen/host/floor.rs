@@ -14,6 +14,7 @@ use crate::failure::Failure;
 use crate::host::facts::{Disk, Host};
 use crate::latency::histogram::{histogram, quantile_us};
 use crate::options::{self, Output};
+use crate::table::aligned;
 use hdrhistogram::Histogram;
 use margay_client::clock::now_ns;
 use rustix::fs::{Mode, OFlags};
@@ -138,6 +139,11 @@ fn table_text(report: &FloorReport) -> String {
     } else {
         ""
     };
+    let rows = report.sync_writes.iter().map(|row| {
+        let [per_s, p50, p99] = [row.per_s, row.us_p50, row.us_p99].map(|it| format!("{it:.0}"));
+        let size = format!("{} KiB", row.size_bytes >> 10);
+        [size, row.queue_depth.to_string(), per_s, p50, p99]
+    });
     let mut lines = vec![
         format!(
             "disk    {} ({}; {}{device})",
@@ -145,21 +151,8 @@ fn table_text(report: &FloorReport) -> String {
             disk.file_system,
             disk.cache_text()
         ),
-        format!(
-            "{:<9} {:>5} {:>10} {:>10} {:>10}",
-            "O_DSYNC", "depth", "writes/s", "p50 us", "p99 us"
-        ),
+        aligned(["O_DSYNC", "depth", "writes/s", "p50 us", "p99 us"], rows),
     ];
-    lines.extend(report.sync_writes.iter().map(|row| {
-        format!(
-            "{:<9} {:>5} {:>10.0} {:>10.0} {:>10.0}",
-            format!("{} KiB", row.size_bytes >> 10),
-            row.queue_depth,
-            row.per_s,
-            row.us_p50,
-            row.us_p99
-        )
-    }));
     lines.push(format!(
         "loopback round trip p50 {:.0} us p99 {:.0} us",
         report.round_trip_us_p50, report.round_trip_us_p99

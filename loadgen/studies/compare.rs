@@ -16,6 +16,7 @@ use crate::reports::report_text::figure;
 use crate::reports::saved_run::SavedRun;
 use crate::studies::differences::{self, Difference};
 use crate::studies::ratio::Ratio;
+use crate::table::aligned;
 use serde::Serialize;
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -222,9 +223,8 @@ impl Comparison {
     }
 
     pub(crate) fn table(&self) -> String {
-        let mut lines =
-            vec![" metric       base       new        ratio   95 % interval    verdict".to_owned()];
-        lines.extend(self.metrics.iter().map(Row::line));
+        let header = ["metric", "base", "new", "ratio", "95 % interval", "verdict"];
+        let mut lines = vec![aligned(header, self.metrics.iter().map(Row::cells))];
         let (base, new, limited) = (self.base_count, self.new_count, self.limited_count);
         lines.push(if self.paired {
             format!("from     {base} interleaved rounds")
@@ -292,7 +292,7 @@ impl Row {
         }
     }
 
-    fn line(&self) -> String {
+    fn cells(&self) -> [String; 6] {
         let [base, new] = [self.ratio.base, self.ratio.new].map(|it| figure(self.metric, it));
         let interval = format!("{:.3} .. {:.3}", self.ratio.low, self.ratio.high);
         let limit = match self.limit {
@@ -302,10 +302,11 @@ impl Row {
             }
             Some(LimitVerdict::Kept) | None => "",
         };
-        format!(
-            " {:<12} {base:<10} {new:<10} {:<7.3} {interval:<16} {}{limit}",
-            self.name, self.ratio.ratio, self.verdict
-        )
+        let (ratio, verdict) = (
+            format!("{:.3}", self.ratio.ratio),
+            format!("{}{limit}", self.verdict),
+        );
+        [self.name.to_string(), base, new, ratio, interval, verdict]
     }
 }
 
@@ -492,7 +493,9 @@ mod tests {
     #[test]
     fn fail_below_applies_to_costs_only_if_metrics_names_them() {
         let (_out, mut options) = rounds(|it| it.server_cpu_us_per_operation = Some(9.0));
-        assert!(table(&options).unwrap().contains("9.0 us     2.000"));
+        let text = table(&options).unwrap();
+        let words: Vec<&str> = text.split_whitespace().collect();
+        assert!(words.join(" ").contains("9.0 us 2.000"), "{text}");
         assert_eq!(execute(&options), Ok(()));
         options.metrics = vec!["cpu/op".parse().unwrap()];
         assert_eq!(execute(&options).unwrap_err().exit(), Exit::ConditionFalse);

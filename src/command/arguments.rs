@@ -13,6 +13,8 @@ use std::ffi::OsString;
 /// A replicated state machine server for bare-metal Linux.
 #[derive(Debug, Parser)]
 #[command(name = "margay", version = version(), disable_help_subcommand = true)]
+// The texts below the options are laid out by hand for this width, whatever the terminal has.
+#[command(term_width = 100)]
 #[command(after_help = program::short_commands("\
 New here? `margay dev` starts a cluster on this host and tells you what to type next.
 Errors have a code, such as M141: `margay explain M141` says what it means and what to do."))]

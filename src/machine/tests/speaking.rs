@@ -546,31 +546,31 @@ fn a_broken_rule_of_events_or_timers_turns_its_schedule_red() {
     let guards = [
         (
             Mutant::TermsExtendForEver,
-            "new_terms_extend_a_session_by_one_timeout_in_all",
+            "speaking::new_terms_extend_a_session_by_one_timeout_in_all",
         ),
         (
             Mutant::EventsNotRestored,
-            "pending_events_share_their_bytes_through_a_checkpoint",
+            "speaking::pending_events_share_their_bytes_through_a_checkpoint",
         ),
         (
             Mutant::SkippedPublishes,
-            "a_skipped_callback_leaves_no_trace_and_the_rest_of_its_entry_counts",
+            "speaking::a_skipped_callback_leaves_no_trace_and_the_rest_of_its_entry_counts",
         ),
         (
             Mutant::TimerFiresEarly,
-            "timers_fire_when_due_and_before_the_command_of_their_entry",
+            "speaking::timers_fire_when_due_and_before_the_command_of_their_entry",
         ),
         (
             Mutant::RepeatDrifts,
-            "a_repeating_timer_keeps_its_phase_and_counts_missed_periods",
+            "speaking::a_repeating_timer_keeps_its_phase_and_counts_missed_periods",
         ),
         (
             Mutant::TimerTwiceAfterRestart,
-            "a_repeating_timer_keeps_its_phase_and_counts_missed_periods",
+            "speaking::a_repeating_timer_keeps_its_phase_and_counts_missed_periods",
         ),
         (
             Mutant::TimersNotRestored,
-            "a_backlog_of_timers_keeps_its_order_through_a_checkpoint",
+            "speaking::a_backlog_of_timers_keeps_its_order_through_a_checkpoint",
         ),
     ];
     mutant::demand_noticed(guards.map(|(mutant, test)| Guard::of(mutant, test)));

@@ -134,7 +134,7 @@ macro_rules! table {
 table! {
     flatten_is_named: Flat => PLACES, ["Flat` has `serde(flatten)`", "make it an ordinary field"];
     tag_is_named: Tagged => PLACES, ["Tagged", "has `serde(tag)`"];
-    tag_with_content_is_named: Adjacent => PLACES, ["`types::Adjacent` has `serde(tag)`", "remove"];
+    tag_with_content_is_named: Adjacent => PLACES, ["`machine::types::Adjacent` has `serde(tag)`", "remove"];
     a_value_of_any_type_is_named: Anything => PLACES, ["Anything", "keep JSON in a `String`"];
     untagged_is_named: Untagged => PLACES, ["Untagged", "has `serde(untagged)`"];
     a_field_that_is_sometimes_skipped_is_named: Pay => PLACES,

@@ -1,6 +1,6 @@
 //! A machine that moves and reserves money. Its version 2 charges a fee for each reservation.
 
-use crate::Bug;
+use crate::finding::Bug;
 use margay_machine::testing::{Drawn, Invariants, Past, Random, Workload};
 use margay_machine::{
     Apply, Commit, Context, Decode, DecodeError, Encode, Machine, Never, Residual, Sink, operations,

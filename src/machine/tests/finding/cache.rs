@@ -1,6 +1,6 @@
 //! A machine whose keys can have a time to live.
 
-use crate::Bug;
+use crate::finding::Bug;
 use core::time::Duration;
 use margay_machine::testing::{AppliedCommand, Drawn, Invariants, Model, Random, Workload};
 use margay_machine::{Apply, Commit, Context, Machine, Never, Residual, TimerKey, operations};

@@ -1,6 +1,6 @@
 //! Tests what `check` says if the test itself is at fault, or has not reached everything.
 
-use crate::{failure_of, script_in, steps_of};
+use crate::finding::{failure_of, script_in, steps_of};
 use core::time::Duration;
 use margay_machine::testing::{self, Drawn, Invariants, Random, Workload};
 use margay_machine::{Apply, Commit, Context, Machine, Residual, operations};

@@ -1,6 +1,6 @@
 //! A machine that assigns partitions to the sessions that have joined it.
 
-use crate::Bug;
+use crate::finding::Bug;
 use margay_machine::testing::{Drawn, Invariants, Model, Past, Random, Workload};
 use margay_machine::{
     Apply, Commit, Context, Machine, Residual, SessionChange, SessionId, operations,

@@ -245,7 +245,7 @@ fn a_raise_keeps_the_handles() {
 #[test]
 fn a_broken_rule_of_keeping_turns_its_test_red() {
     use margay_types::mutant::{self, Guard, Mutant};
-    let test = "host::a_raise_keeps_the_handles";
+    let test = "keeping::host::a_raise_keeps_the_handles";
     mutant::demand_noticed([Guard::of(Mutant::RaiseDropsHandles, test)]);
 }
 

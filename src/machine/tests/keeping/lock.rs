@@ -151,5 +151,5 @@ fn the_lock_passes_on_when_its_holder_falls_silent() {
 
 #[test]
 fn the_law_holds_for_the_lock() {
-    testing::check::<Lock>(testing::seeds(crate::SEED_COUNT));
+    testing::check::<Lock>(testing::seeds(crate::keeping::SEED_COUNT));
 }

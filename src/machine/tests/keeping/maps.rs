@@ -97,7 +97,7 @@ fn an_entry_lives_until_its_value_is_replaced_or_expires() {
 
 #[test]
 fn the_law_holds_for_a_map_with_expiry() {
-    testing::check::<Cache>(testing::seeds(crate::SEED_COUNT));
+    testing::check::<Cache>(testing::seeds(crate::keeping::SEED_COUNT));
 }
 
 #[derive(Serialize, Deserialize)]
@@ -254,6 +254,6 @@ fn a_part_that_was_deleted_or_never_put_does_not_come_back() {
 
 #[test]
 fn the_law_holds_for_conditions_and_parts() {
-    testing::check::<Table>(testing::seeds(crate::SEED_COUNT));
+    testing::check::<Table>(testing::seeds(crate::keeping::SEED_COUNT));
     testing::check_decoding::<Table>(testing::seeds(500));
 }

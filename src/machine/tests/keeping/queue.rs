@@ -162,6 +162,6 @@ fn the_item_of_a_dead_worker_goes_to_the_next_and_its_entry_stays_until_then() {
 
 #[test]
 fn the_law_holds_for_the_queue_and_its_workload_finds_the_tickets() {
-    testing::check::<Queue>(testing::seeds(crate::SEED_COUNT));
-    assert!(ACKNOWLEDGED_COUNT.get() > crate::SEED_COUNT);
+    testing::check::<Queue>(testing::seeds(crate::keeping::SEED_COUNT));
+    assert!(ACKNOWLEDGED_COUNT.get() > crate::keeping::SEED_COUNT);
 }

@@ -561,19 +561,19 @@ fn a_broken_rule_of_the_machine_turns_its_schedule_red() {
     let guards = [
         (
             Mutant::DuplicateExecuted,
-            "a_duplicate_gets_the_first_output_and_is_not_executed",
+            "exactly_once::a_duplicate_gets_the_first_output_and_is_not_executed",
         ),
         (
             Mutant::OutputsDroppedEarly,
-            "a_duplicate_gets_the_first_output_and_is_not_executed",
+            "exactly_once::a_duplicate_gets_the_first_output_and_is_not_executed",
         ),
         (
             Mutant::ExpiresAlthoughHeard,
-            "ends::expiry_takes_effect_only_when_the_session_was_not_heard_from",
+            "exactly_once::ends::expiry_takes_effect_only_when_the_session_was_not_heard_from",
         ),
         (
             Mutant::NewTermRefreshesNobody,
-            "ends::the_first_entry_of_a_term_refreshes_all",
+            "exactly_once::ends::the_first_entry_of_a_term_refreshes_all",
         ),
     ];
     mutant::demand_noticed(guards.map(|(mutant, test)| Guard::of(mutant, test)));

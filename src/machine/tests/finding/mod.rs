@@ -1,7 +1,5 @@
 //! Tests that `testing::check` finds bugs that are planted in three machines, and shrinks each to a few steps.
 
-#![cfg(test)]
-
 mod accounts;
 mod cache;
 mod messages;

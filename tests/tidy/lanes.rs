@@ -1,10 +1,23 @@
-//! Tests the script `tests/run`, with a stand-in for Cargo that fails or hangs in a lane.
+//! Tests the script `tests/run`, with stand-ins for Cargo and for test programs.
 
 #![cfg(test)]
 
 use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
 use std::process::Command;
 use std::{env, fs};
+
+const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/run");
+
+fn write_program(path: &Path, text: &str) {
+    // A shell writes the file. If this process did, a process that another test forks could keep it open and busy.
+    let written = Command::new("sh")
+        .args(["-c", "printf %s \"$0\" > \"$1\"", text])
+        .arg(path)
+        .status();
+    assert!(written.unwrap().success());
+    fs::set_permissions(path, fs::Permissions::from_mode(0o755)).unwrap();
+}
 
 /// Runs the script. Each lane runs the given shell command. Returns whether the script has passed, what it has printed,
 /// and the contents of the logs that it has kept.
@@ -14,15 +27,9 @@ fn run_lanes(computing: &str, waiting: &str) -> (bool, String, String) {
     let stand_in = format!(
         "#!/bin/sh\ncase \"$*\" in *\"'computing'\"*) {computing};; *\"'waiting'\"*) {waiting};; esac\n"
     );
-    // A shell writes the file. If this process did, a process that another test forks could keep it open and busy.
-    let written = Command::new("sh")
-        .args(["-c", "printf %s \"$0\" > \"$1\"", &stand_in])
-        .arg(&cargo)
-        .status();
-    assert!(written.unwrap().success());
-    fs::set_permissions(&cargo, fs::Permissions::from_mode(0o755)).unwrap();
+    write_program(&cargo, &stand_in);
     let target = folder.path().join("target");
-    let output = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/run"))
+    let output = Command::new(SCRIPT)
         .env(
             "PATH",
             format!("{}:{}", folder.path().display(), env::var("PATH").unwrap()),
@@ -54,6 +61,47 @@ fn a_failure_of_either_lane_ends_the_other_and_keeps_its_log() {
             ("the reason\n", "the reason\n")
         );
     }
+}
+
+/// Runs the script as Cargo's runner, for a program that lists `listed` and otherwise prints its arguments.
+fn run_program(name: &str, part: &str, listed: &str) -> (bool, String) {
+    let folder = tempfile::tempdir().unwrap();
+    let program = folder.path().join(format!("{name}-0123456789abcdef"));
+    let text =
+        format!("#!/bin/sh\n[ \"$1\" = --list ] && echo '{listed}' || printf '<%s>' \"$@\"\n");
+    write_program(&program, &text);
+    let output = Command::new(SCRIPT)
+        .args(["--lane", "waiting", part])
+        .arg(program)
+        .output()
+        .unwrap();
+    (
+        output.status.success(),
+        String::from_utf8(output.stdout).unwrap(),
+    )
+}
+
+#[test]
+fn the_rest_skips_exactly_what_the_first_tests_select() {
+    for name in ["cluster", "command"] {
+        let (has_passed, first) = run_program(name, "--first", "a: test");
+        assert!(has_passed);
+        let rest = run_program(name, "--rest", "a: test");
+        assert_eq!(rest, (true, first.replace('<', "<--skip><")));
+    }
+    assert!(
+        run_program("cluster", "--first", "a: test")
+            .1
+            .contains("<formation::>")
+    );
+    assert_eq!(run_program("cluster", "--all", "").1, "<>");
+    assert_eq!(run_program("margay_client", "--rest", "").1, "<>");
+}
+
+#[test]
+fn a_name_of_the_first_tests_that_matches_nothing_fails() {
+    let (has_passed, printed) = run_program("cluster", "--first", "0 tests");
+    assert!(!has_passed && printed.contains("formation::"), "{printed}");
 }
 
 #[test]

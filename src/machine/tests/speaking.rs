@@ -1,7 +1,5 @@
 //! Events, timers and skipped callbacks, entry by entry.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by a panic")]
-
 use core::time::Duration;
 use margay_machine::*;
 use serde::{Deserialize, Serialize};

@@ -1,6 +1,5 @@
 //! What the encoding cannot carry is found in each place where a machine has a type, and named.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by a panic")]
 #![expect(clippy::disallowed_types, reason = "a hash map is one of the mistakes")]
 
 use margay_machine::testing::{self, Drawn, Random, Workload};

@@ -1,10 +1,5 @@
 //! The rules of sessions at apply: numbers, outputs, windows, skips and stops.
 
-#![expect(
-    clippy::unwrap_used,
-    reason = "the helpers of these tests fail as the tests do"
-)]
-
 mod ends;
 mod keys;
 mod openings;

@@ -96,7 +96,7 @@ fn a_deletion_needs_the_quorum_of_each_group_and_can_be_repeated_after_an_interr
     cluster.succeeds(&["health", "--wait"]);
     cluster.nodes[2].kill();
     cluster.succeeds(&[&delete[..], &["--without-quorum"]].concat());
-    assert!(!cluster.succeeds(&["keyspace", "list"]).contains("single"));
+    assert!(!cluster.has_keyspace("single"));
 }
 
 /// The last step of the command's survey is to ask an endpoint that is no member. The test plays that endpoint, and
@@ -133,5 +133,5 @@ fn a_deletion_fails_if_an_unsealed_group_goes_out_of_reach_during_the_command() 
     assert!(code == Some(4) && said.contains("M234"), "{count}: {said}");
     cluster.nodes[holder].resume();
     cluster.succeeds(&["health", "--wait"]);
-    assert!(!cluster.succeeds(&["keyspace", "list"]).contains("single"));
+    assert!(!cluster.has_keyspace("single"));
 }

@@ -369,7 +369,7 @@ fn a_node_serves_within_its_measured_limits_and_polls_only_if_pinned() {
         );
     }
     let refused = format!("{:?}", measure.output().unwrap());
-    assert!(refused.contains("stop the node first"), "{refused}");
+    assert!(refused.contains("M110"), "{refused}");
     node.kill();
     node.set_cores(&margay::runtime::allowed_cores()[0].to_string());
     for driver in ["auto", "epoll"] {

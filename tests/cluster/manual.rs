@@ -287,5 +287,5 @@ fn a_cluster_is_filled_saved_and_restored_as_the_manual_says() {
         printed.iter().any(|it| it.trim() == "lovelace"),
         "{printed:?}"
     );
-    assert!(!cluster.succeeds(&["keyspace", "list"]).contains("trial"));
+    assert!(!cluster.has_keyspace("users-trial"));
 }

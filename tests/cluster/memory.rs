@@ -340,7 +340,7 @@ fn a_restore_refuses_an_option_that_cannot_change_before_it_restores() {
         &[&restore[..], &["--options", "first_revision=7"]].concat(),
     );
     assert!(said.contains("first_revision cannot change"), "{said}");
-    assert!(!cluster.succeeds(&["keyspace", "list"]).contains("trial"));
+    assert!(!cluster.has_keyspace("trial"));
 }
 
 #[test]

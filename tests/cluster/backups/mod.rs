@@ -454,7 +454,7 @@ fn another_clusters_backup_is_restored_only_above_a_number_or_after_the_hour() {
     let offered = by_clock.says("in this hour, --above ");
     by_clock.signal(Signal::INT);
     by_clock.demand_exit(5);
-    assert!(!third.succeeds(&["keyspace", "list"]).contains("queues"));
+    assert!(!third.has_keyspace("queues"));
     let offered = offered.split(' ').next().expect("a number");
     assert!(offered.parse::<u64>().expect("a number") > 1 << 53);
     third.succeeds(&[&restore[..], &["--above", offered]].concat());

@@ -299,10 +299,7 @@ fn a_backup_goes_through_a_pipe_and_a_broken_one_is_told() {
         "no tar archive",
     );
     says("margay backup create --to - --keep 2", 2, "stream");
-    assert!(
-        !cluster.succeeds(&["keyspace", "list"]).contains("cut")
-            && !cluster.directory().join("-").exists()
-    );
+    assert!(!cluster.has_keyspace("cut") && !cluster.directory().join("-").exists());
 }
 
 #[test]

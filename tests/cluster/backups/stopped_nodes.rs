@@ -153,8 +153,9 @@ fn a_node_that_missed_a_deletion_does_not_bring_the_keyspace_back() {
     let [stale, fresh] = backups.each_ref().map(|it| text(it));
     let restore = ["restore", "--from", stale, "--from", fresh, "--above", "0"];
     demand(&new.operator(&restore), 0, &["keyspace gone", "is skipped"]);
-    assert!(!new.succeeds(&["keyspace", "list"]).contains("gone"));
+    assert!(!new.has_keyspace("gone"));
     assert_eq!(new.succeeds(&["kv", "get", "again", "key"]), "new");
     new.succeeds(&[&restore[..], &["--keyspace", "gone"]].concat());
+    assert!(new.has_keyspace("gone"));
     assert_eq!(new.succeeds(&["kv", "get", "gone", "key"]), "old");
 }

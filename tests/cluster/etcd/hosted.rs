@@ -90,6 +90,10 @@ fn await_outage(cluster: &Cluster, reason: &str) {
     });
 }
 
+fn has_store(cluster: &Cluster) -> bool {
+    cluster.keyspaces().iter().any(|it| it["machine"] == "kv")
+}
+
 #[test]
 fn health_knows_of_a_gateway_that_keeps_dying_and_of_a_door_that_hangs() {
     let (mut cluster, doors) = founders(1);
@@ -249,7 +253,7 @@ fn a_port_that_was_taken_on_one_node_keeps_all_from_creating_an_empty_store() {
         let report = String::from_utf8_lossy(&report).into_owned();
         (report.matches("port of its door taken").count() == 2).ok_or(report)
     });
-    assert!(!cluster.succeeds(&["keyspace", "list"]).contains(" kv "));
+    assert!(!has_store(&cluster));
     cluster.succeeds(&["keyspace", "create", "etcd", "--machine", "kv"]);
     cluster.succeeds(&["health", "--wait"]);
 }
@@ -268,7 +272,7 @@ fn a_port_that_is_taken_after_the_start_is_remembered_beyond_the_disk_of_its_nod
     cluster.nodes.iter_mut().for_each(Node::kill);
     cluster.nodes[1..].iter_mut().for_each(Node::start);
     await_outage(&cluster, "port of its door taken");
-    assert!(!cluster.succeeds(&["keyspace", "list"]).contains(" kv "));
+    assert!(!has_store(&cluster));
 }
 
 #[test]
@@ -365,7 +369,7 @@ fn a_store_is_compacted_by_age_and_never_created_a_second_time() {
     cluster.nodes[0].kill();
     cluster.nodes[0].start();
     demand_logged(&cluster.nodes[0], "margay restore --from");
-    assert!(!cluster.succeeds(&["keyspace", "list"]).contains(" kv "));
+    assert!(!has_store(&cluster));
 }
 
 /// A replica saves its commit index at most once a second, and reports nothing when it does. A node that is killed
@@ -554,7 +558,7 @@ fn a_new_file_creates_no_second_store_and_health_fails_while_doors_differ() {
     for node in &cluster.nodes {
         demand_logged(node, "the cluster is not being founded");
     }
-    assert!(!cluster.succeeds(&["keyspace", "list"]).contains("etcd"));
+    assert!(!cluster.has_keyspace("etcd"));
 
     cluster.nodes[0].kill();
     cluster.nodes[0].add_setting("etcd.options=--keyspace k8s");
@@ -582,7 +586,7 @@ fn founders_whose_doors_name_different_keyspaces_create_none_until_they_agree() 
     for node in &cluster.nodes {
         demand_logged(node, "do not agree on its name");
     }
-    assert!(!cluster.succeeds(&["keyspace", "list"]).contains(" kv "));
+    assert!(!has_store(&cluster));
     cluster.nodes[1].kill();
     cluster.nodes[1].add_setting("etcd.options=--keyspace k8s");
     cluster.nodes[1].start();

@@ -120,7 +120,7 @@ fn the_revision_is_kept_only_when_it_is_named_and_only_once() {
             "{refused:?}"
         );
     }
-    assert!(!cluster.succeeds(&["keyspace", "list"]).contains("etcd"));
+    assert!(!cluster.has_keyspace("etcd"));
     cluster.succeeds(&["restore", "--from", &file, "--keep-revision", "208"]);
     // No client has touched the keyspace yet.
     cluster.succeeds(&["backup", "create", "--to", text(&backup)]);

@@ -7,6 +7,7 @@ use super::wire::Wire;
 use margay_client::operator;
 use margay_types::{GroupId, Index};
 use margay_wire::admin::{Chain, GroupStatus, ReplicaRole};
+use serde_json::Value;
 use std::net::Ipv4Addr;
 use std::path::Path;
 use std::process::Output;
@@ -169,6 +170,17 @@ impl Cluster {
         let output = self.operator(arguments);
         assert!(output.status.success(), "{arguments:?}: {output:?}");
         String::from_utf8(output.stdout).expect("it prints text")
+    }
+
+    /// Returns the entries of `keyspace list`.
+    pub(crate) fn keyspaces(&self) -> Vec<Value> {
+        let printed = self.succeeds(&["keyspace", "list", "-o", "json"]);
+        let list: Value = serde_json::from_str(&printed).expect("it prints JSON");
+        list["keyspaces"].as_array().expect("a list").clone()
+    }
+
+    pub(crate) fn has_keyspace(&self, name: &str) -> bool {
+        self.keyspaces().iter().any(|it| it["name"] == name)
     }
 
     /// The groups of the keyspace.

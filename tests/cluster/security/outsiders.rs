@@ -211,6 +211,6 @@ fn a_door_asks_for_certificates_and_acts_as_its_own_principal() {
     assert!(call(Some("app"), "kv/range").contains(r#""count":"1""#));
     assert!(call(Some("app"), "kv/put").ends_with("403"));
     certs.write("door.key", "");
-    door.says("the old certificates stay in use");
+    door.says("M273");
     assert!(call(Some("app"), "kv/range").ends_with("200"));
 }

@@ -21,15 +21,17 @@ fn write_program(path: &Path, text: &str) {
 
 /// Runs the script. Each lane runs the given shell command. Returns whether the script has passed, what it has printed,
 /// and the contents of the logs that it has kept.
-fn run_lanes(computing: &str, waiting: &str) -> (bool, String, String) {
+fn run_lanes(options: &[&str], computing: &str, waiting: &str) -> (bool, String, String) {
     let folder = tempfile::tempdir().unwrap();
     let cargo = folder.path().join("cargo");
     let stand_in = format!(
-        "#!/bin/sh\ncase \"$*\" in *\"'computing'\"*) {computing};; *\"'waiting'\"*) {waiting};; esac\n"
+        "#!/bin/sh\ncase \"$*\" in *\"'computing'\"*) {computing};; *\"'waiting'\"*) {waiting};; \
+         *\"'remaining'\"*) echo three;; esac\n"
     );
     write_program(&cargo, &stand_in);
     let target = folder.path().join("target");
     let output = Command::new(SCRIPT)
+        .args(options)
         .env(
             "PATH",
             format!("{}:{}", folder.path().display(), env::var("PATH").unwrap()),
@@ -52,15 +54,23 @@ fn run_lanes(computing: &str, waiting: &str) -> (bool, String, String) {
 
 #[test]
 fn a_failure_of_either_lane_ends_the_other_and_keeps_its_log() {
-    let (failing, slow) = ("echo the reason; exit 101", "sleep 300; echo not ended");
+    let failing = "echo the reason; exit 101";
+    let slow = "echo begun; sleep 300; echo not ended";
     for (computing, waiting) in [(failing, slow), (slow, failing)] {
-        let (has_passed, printed, kept) = run_lanes(computing, waiting);
+        let (has_passed, printed, kept) = run_lanes(&[], computing, waiting);
         assert!(!has_passed);
-        assert_eq!(
-            (printed.as_str(), kept.as_str()),
-            ("the reason\n", "the reason\n")
-        );
+        for text in [printed, kept] {
+            assert_eq!(text.replace("begun\n", ""), "the reason\n");
+        }
     }
+}
+
+#[test]
+fn the_remaining_programs_run_only_after_the_waiting_ones_have_passed() {
+    let expected = (true, "two\nthree\none\n".to_owned(), String::new());
+    assert_eq!(run_lanes(&["--rest"], "echo one", "echo two"), expected);
+    let (has_passed, printed, _) = run_lanes(&["--all"], "true", "echo two; exit 101");
+    assert_eq!((has_passed, printed.as_str()), (false, "two\n"));
 }
 
 /// Runs the script as Cargo's runner, for a program that lists `listed` and otherwise prints its arguments.
@@ -95,7 +105,8 @@ fn the_rest_skips_exactly_what_the_first_tests_select() {
             .contains("<formation::>")
     );
     assert_eq!(run_program("cluster", "--all", "").1, "<>");
-    assert_eq!(run_program("margay_client", "--rest", "").1, "<>");
+    let unlisted = run_program("margay_client", "--rest", "");
+    assert_eq!(unlisted.1, "runs among the remaining programs\n");
 }
 
 #[test]
@@ -107,5 +118,5 @@ fn a_name_of_the_first_tests_that_matches_nothing_fails() {
 #[test]
 fn a_run_that_passes_shows_both_lanes_and_keeps_no_log() {
     let expected = (true, "two\none\n".to_owned(), String::new());
-    assert_eq!(run_lanes("echo one", "echo two"), expected);
+    assert_eq!(run_lanes(&[], "echo one", "echo two"), expected);
 }
